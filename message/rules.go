@@ -106,14 +106,14 @@ func (r *Request) appendTemplate(b []byte, template route.Template, target strin
 		case "client":
 			b = r.Client.Addr().Unmap().WithZone("").AppendTo(b)
 		default:
-			b = add(b, r.placeholder(part.Placeholder, target, response))
+			b = add(b, r.placeholderValue(part.Placeholder, target, response))
 		}
 	}
 	return b
 }
 
 // placeholder returns the value of any placeholder except {client}.
-func (r *Request) placeholder(name, target string, response []Field) string {
+func (r *Request) placeholderValue(name, target string, response []Field) string {
 	path, query := SplitTarget(target)
 	switch name {
 	case "scheme":

@@ -55,7 +55,7 @@ func TestErrorResponses(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			f := newFixture(t, test.policy, map[string]reply{"main": test.reply}, test.request, nil)
-			f.mustPass()
+			f.mustPassThrough()
 			f.wantResponse(test.result, test.header)
 			want(t, "counted as a fetch error", f.proxy.Stats().FetchErrors.Load() == 1, test.reply.err != nil)
 		})
@@ -67,7 +67,7 @@ func TestCanceledRequestGetsNoFallbackOrResponse(t *testing.T) {
 	ctx, cancel := context.WithCancel(f.ctx)
 	cancel()
 	f.ctx = ctx
-	want(t, "aborted", f.pass(f.w), true)
-	want(t, "requests", f.origin.log(), "main /a")
+	want(t, "aborted", f.passThrough(f.w), true)
+	want(t, "requests", f.origin.requestLog(), "main /a")
 	want(t, "headers", len(f.w.Header()), 0)
 }

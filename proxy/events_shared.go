@@ -148,7 +148,7 @@ func (s *subscription) join(key string) bool {
 }
 
 // ready reports whether the stream is open and fits the request.
-func (s *subscription) ready(wait bool) bool {
+func (s *subscription) isUsable(wait bool) bool {
 	if wait {
 		select {
 		case <-s.Opened():
@@ -165,11 +165,11 @@ func (s *subscription) ready(wait bool) bool {
 		return variant == h.variant
 	}
 	s.joinedVariant = true
-	return s.join(s.key+variant) && s.ready(wait)
+	return s.join(s.key+variant) && s.isUsable(wait)
 }
 
 func (s *subscription) resume(id string) bool {
-	return s.Subscriber != nil && s.ready(false) && s.Resume(id)
+	return s.Subscriber != nil && s.isUsable(false) && s.Resume(id)
 }
 
 // ShareEvents serves a cache miss from the shared event stream of its key. It reports false,
@@ -186,7 +186,7 @@ func (x *Responder) ShareEvents(key string, fwd message.Fwd) bool {
 		return false
 	}
 	switch {
-	case lastID == "" && !s.ready(true):
+	case lastID == "" && !s.isUsable(true):
 		return s.sendUnshared(fwd)
 	case lastID == "" || s.resume(lastID):
 		s.send(fwd, s.Header(), nil)

@@ -21,7 +21,7 @@ import (
 // discardMax is how much of an unwanted body is read to keep its connection.
 const discardMax = 16 << 10
 
-func discard(resp *http.Response) {
+func discardResponse(resp *http.Response) {
 	_, _ = io.CopyN(io.Discard, resp.Body, discardMax) // a failure only costs the connection
 	_ = resp.Body.Close()
 }
@@ -36,8 +36,8 @@ func (q *originRequest) isReplayable() bool {
 // dropScratch stops q from using scratch memory, which serves only one request. Call it before q may be
 // sent twice.
 func (q *originRequest) dropScratch() {
-	if q.scratch != nil {
-		*q.scratch, q.scratch = nil, nil
+	if q.originScratch != nil {
+		*q.originScratch, q.originScratch = nil, nil
 	}
 }
 
@@ -69,7 +69,7 @@ func (p *Proxy) followFallbacks(q *originRequest) (*http.Response, []message.Fie
 			return resp, skipped.ApplyTo(fields), err
 		}
 		skipped.Add(resp.StatusCode, fields, p.isReadOnly(q.origin), time.Now())
-		discard(resp)
+		discardResponse(resp)
 		switchTo(next)
 	}
 }
@@ -86,7 +86,7 @@ func (p *Proxy) overrideStatus(q *originRequest) (*http.Response, []message.Fiel
 	if err != nil || resp.StatusCode != http.StatusOK {
 		return resp, fields, err
 	}
-	resp.StatusCode, q.errorPage = status, true
+	resp.StatusCode, q.isErrorPage = status, true
 	fields = slices.DeleteFunc(fields, func(f message.Field) bool {
 		return f.Name == "etag" || f.Name == "last-modified" || f.Name == "accept-ranges"
 	})
@@ -108,7 +108,7 @@ func (p *Proxy) firstWorkingFallback(ctx context.Context, r *message.Request, fa
 		out := p.newRequestIn(ctx, r, asIs, next, new(fetchScratch))
 		out.onInformational = early
 		resp, fields, err := p.fetchWithRouteRules(&out)
-		if err == nil && out.errorPage || !needsFallback(r.Route, resp, err) {
+		if err == nil && out.isErrorPage || !needsFallback(r.Route, resp, err) {
 			return resp, fields, out.origin
 		}
 		if err == nil {

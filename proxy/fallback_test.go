@@ -59,8 +59,8 @@ func TestFallbacks(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			replies := map[string]reply{"main": test.main, "bucket": test.bucket, "app": test.app}
 			f := newFixture(t, route.Policy{Fallback: test.fallback}, replies, test.request, nil)
-			f.mustPass()
-			want(t, "requests", f.origin.log(), test.log)
+			f.mustPassThrough()
+			want(t, "requests", f.origin.requestLog(), test.log)
 			f.wantResponse(test.result, test.header)
 		})
 	}
@@ -101,7 +101,7 @@ func TestSharedFallback(t *testing.T) {
 	f := newFixture(t, route.Policy{Fallback: route.Fallback{Origin: "app"}},
 		map[string]reply{"main": {status: 503}, "app": {status: 206, body: "pa"}}, "", headers{"range": "bytes=0-1"})
 	failed, origin, err := f.proxy.FetchShared(f.ctx, f.r, nil, nil)
-	want(t, "requests", f.origin.log(), "main /a")
+	want(t, "requests", f.origin.requestLog(), "main /a")
 	resp := f.proxy.FallBackShared(f.ctx, f.r, origin, nil, failed, err)
 	if resp == nil {
 		t.Fatal("no fallback response")
@@ -119,7 +119,7 @@ func TestTryRestrictions(t *testing.T) {
 	for _, test := range []struct{ literal, topNotFound bool }{{false, false}, {true, false}, {false, true}} {
 		f := newFixture(t, route.Policy{}, nil, "", nil)
 		f.r.Route.ExactPathOnly, f.r.Route.RootNotFoundPageOnly = test.literal, test.topNotFound
-		f.mustPass()
+		f.mustPassThrough()
 		ctx := f.origin.requests[0].Context()
 		want(t, "literal", target.IsLiteral(ctx), test.literal)
 		want(t, "top 404 page", target.IsRootNotFoundPageOnly(ctx), test.topNotFound)

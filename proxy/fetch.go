@@ -39,7 +39,7 @@ var ErrSuperseded = errors.New("proxy: another source responded first")
 func (p *Proxy) FetchShared(ctx context.Context, r *message.Request, conditions []message.Field, early func(int, []message.Field)) (resp *Response, origin string, err error) {
 	m := fetchScratchPool.Get().(*fetchScratch)
 	out := p.newRequestIn(ctx, r, false, r.Route.Origin, m)
-	out.onInformational, out.scratch = early, &m.origin
+	out.onInformational, out.originScratch = early, &m.originScratch
 	for _, f := range conditions {
 		out.fields = message.Set(out.fields, f.Name, f.Value)
 	}
@@ -53,7 +53,7 @@ func (p *Proxy) FetchShared(ctx context.Context, r *message.Request, conditions 
 // Release lets another fetch reuse the memory of a response whose body is closed. It is optional.
 // The response must not be used afterwards.
 func (resp *Response) Release() {
-	if m := resp.scratch; m != nil && m.origin != nil { // m.origin is nil while the origin client may still use the memory
+	if m := resp.scratch; m != nil && m.originScratch != nil { // m.origin is nil while the origin client may still use the memory
 		poison.Fields(m.fields)
 		poison.Fields(m.response.Fields)
 		fetchScratchPool.Put(m)
@@ -92,7 +92,7 @@ func (p *Proxy) fetchWithRouteRules(q *originRequest) (*http.Response, []message
 func (p *Proxy) callOrigin(q *originRequest) (*http.Response, []message.Field, error) {
 	start, failure := time.Now(), ""
 	request := q.request
-	if r := q.client; q.origin == route.Published {
+	if r := q.clientRequest; q.origin == route.Published {
 		request = request.WithContext(route.WithVisit(request.Context(), &route.Visit{Route: r.Route, Request: route.Request{
 			Method: r.Method, Scheme: r.Scheme, Host: r.Host, Target: r.Target, Client: r.Client.Addr(), ActiveRules: r.ActiveRules,
 		}}))
@@ -104,7 +104,7 @@ func (p *Proxy) callOrigin(q *originRequest) (*http.Response, []message.Field, e
 	if q.route.ExactPathOnly {
 		request = request.WithContext(target.WithLiteral(request.Context()))
 	}
-	resp, fields, err := p.origin.Forward(request, q.origin, q.target, q.fields, q.trustIdempotencyKey, q.onInformational, q.scratch)
+	resp, fields, err := p.origin.Forward(request, q.origin, q.target, q.fields, q.trustIdempotencyKey, q.onInformational, q.originScratch)
 	if err != nil {
 		failure = ErrorType(err)
 	} else if isMislabelledPart(q, resp, fields) {
@@ -174,7 +174,7 @@ func (p *Proxy) responseFields(resp *http.Response, fields []message.Field, now 
 	if !dated || len(connection) > 0 && slices.Contains(connection, "date") {
 		fields = append(fields, message.Field{"date", message.FormatDate(now)})
 	}
-	via := p.via
+	via := p.viaValue
 	if resp.ProtoMajor != 1 || resp.ProtoMinor != 1 {
 		version := strings.TrimPrefix(resp.Proto, "HTTP/")
 		via = strings.TrimSuffix(version, ".0") + " " + p.name
@@ -185,14 +185,14 @@ func (p *Proxy) responseFields(resp *http.Response, fields []message.Field, now 
 }
 
 // scratch is memory that consecutive origin requests reuse.
-type scratch struct {
-	fields []message.Field
-	origin any // see Origin
+type requestScratch struct {
+	fields        []message.Field
+	originScratch any // see Origin
 }
 
 // fetchScratch is the memory of one request to an origin and of its response header.
 type fetchScratch struct {
-	scratch
+	requestScratch
 	request  http.Request
 	response Response
 }

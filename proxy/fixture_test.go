@@ -79,7 +79,7 @@ func (o *fakeOrigin) Forward(r *http.Request, origin, target string, fields []me
 }
 
 // log lists the requests as "ORIGIN TARGET".
-func (o *fakeOrigin) log() string {
+func (o *fakeOrigin) requestLog() string {
 	var lines []string
 	for _, r := range o.requests {
 		lines = append(lines, r.origin+" "+r.target)
@@ -103,16 +103,16 @@ func (b *fakeBody) Close() error {
 
 // fetchError is an error like those of package origin.
 type fetchError struct {
-	token      string
+	errorType  string
 	status     int
 	retryAfter time.Duration
 }
 
-func (e fetchError) Error() string             { return e.token }
-func (e fetchError) ProxyError() (string, int) { return e.token, e.status }
+func (e fetchError) Error() string             { return e.errorType }
+func (e fetchError) ProxyError() (string, int) { return e.errorType, e.status }
 func (e fetchError) RetryAfter() time.Duration { return e.retryAfter }
 
-var errRefused = fetchError{token: "connection_refused", status: 502}
+var errRefused = fetchError{errorType: "connection_refused", status: 502}
 
 // fixture is a Proxy and one client request. The route's origin is "main"; "bucket" is read-only.
 type fixture struct {
@@ -151,7 +151,7 @@ func newFixture(t *testing.T, policy route.Policy, replies map[string]reply, req
 
 // pass forwards and relays the request as the cache does for a pass, and reports whether the response
 // was aborted.
-func (f *fixture) pass(w http.ResponseWriter) (aborted bool) {
+func (f *fixture) passThrough(w http.ResponseWriter) (aborted bool) {
 	defer func() {
 		cause := recover()
 		if aborted = cause == http.ErrAbortHandler; cause != nil && !aborted {
@@ -175,9 +175,9 @@ func (f *fixture) pass(w http.ResponseWriter) (aborted bool) {
 }
 
 // mustPass is like pass, but fails the test if the response is aborted.
-func (f *fixture) mustPass() {
+func (f *fixture) mustPassThrough() {
 	f.t.Helper()
-	if f.pass(f.w) {
+	if f.passThrough(f.w) {
 		f.t.Fatal("the response was aborted")
 	}
 }

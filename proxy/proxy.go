@@ -65,7 +65,7 @@ type Stats struct {
 // Proxy forwards requests to origins. It is safe for concurrent use.
 type Proxy struct {
 	name                            string
-	via                             string // the Via value for responses received over HTTP/1.1
+	viaValue                        string // the Via value for responses received over HTTP/1.1
 	loopID                          string
 	loopToken                       string // the part of loopID that survives reformatting
 	origin                          Origin
@@ -86,7 +86,7 @@ func New(cfg Config) *Proxy {
 	_, _ = rand.Read(random) // never fails
 	name, id := cmp.Or(cfg.Name, "edge"), hex.EncodeToString(random)
 	p := &Proxy{
-		name: name, via: "1.1 " + name, loopID: name + ";id=" + id, loopToken: id,
+		name: name, viaValue: "1.1 " + name, loopID: name + ";id=" + id, loopToken: id,
 		origin: cfg.Origin, isUnframed: cfg.Unframed, isLocalOrigin: cfg.Local, isReadOnlyOrigin: cfg.ReadOnly,
 		compressLimiter: cmp.Or(cfg.Streams, compress.NewMachineLimiter()), log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)),
 	}

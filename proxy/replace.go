@@ -45,12 +45,12 @@ func (p *Proxy) replaceText(q *originRequest) (*http.Response, []message.Field, 
 // replacer streams a body. It holds back only bytes that may start a match.
 type replacer struct {
 	io.ReadCloser
-	replacements []route.Replacement // longest first
-	isFirstByte  [256]bool
-	buffer       [8 << 10]byte
-	in           []byte // read but not yet scanned
-	out          string // the rest of a replacement
-	err          error
+	replacements       []route.Replacement // longest first
+	isFirstByte        [256]bool
+	buffer             [8 << 10]byte
+	unscannedInput     []byte // read but not yet scanned
+	pendingReplacement string // the rest of a replacement
+	err                error
 }
 
 func newReplacer(body io.ReadCloser, list []route.Replacement) *replacer {
@@ -67,23 +67,23 @@ func (r *replacer) AllowSilence() { relay.AllowSilence(r.ReadCloser) }
 // Read implements io.Reader.
 func (r *replacer) Read(p []byte) (n int, err error) {
 	for n < len(p) {
-		if r.out != "" {
-			copied := copy(p[n:], r.out)
-			n, r.out = n+copied, r.out[copied:]
+		if r.pendingReplacement != "" {
+			copied := copy(p[n:], r.pendingReplacement)
+			n, r.pendingReplacement = n+copied, r.pendingReplacement[copied:]
 			continue
 		}
 		switch found, decided := r.match(); {
 		case found != nil:
-			r.in, r.out = r.in[len(found.Old):], found.New
+			r.unscannedInput, r.pendingReplacement = r.unscannedInput[len(found.Old):], found.New
 		case decided:
-			p[n] = r.in[0]
-			n, r.in = n+1, r.in[1:]
+			p[n] = r.unscannedInput[0]
+			n, r.unscannedInput = n+1, r.unscannedInput[1:]
 		case n > 0 || r.err != nil:
 			return n, r.err
 		default:
-			kept, more := copy(r.buffer[:], r.in), 0
+			kept, more := copy(r.buffer[:], r.unscannedInput), 0
 			more, r.err = r.ReadCloser.Read(r.buffer[kept:])
-			r.in = r.buffer[:kept+more]
+			r.unscannedInput = r.buffer[:kept+more]
 		}
 	}
 	return n, nil
@@ -92,14 +92,14 @@ func (r *replacer) Read(p []byte) (n int, err error) {
 // match returns the replacement for the start of the input, if any. decided is false if more input is
 // needed.
 func (r *replacer) match() (found *route.Replacement, decided bool) {
-	if len(r.in) == 0 || !r.isFirstByte[r.in[0]] {
-		return nil, len(r.in) > 0
+	if len(r.unscannedInput) == 0 || !r.isFirstByte[r.unscannedInput[0]] {
+		return nil, len(r.unscannedInput) > 0
 	}
 	for i, each := range r.replacements {
-		if strings.HasPrefix(message.UnsafeString(r.in), each.Old) {
+		if strings.HasPrefix(message.UnsafeString(r.unscannedInput), each.Old) {
 			return &r.replacements[i], true
 		}
-		if r.err == nil && strings.HasPrefix(each.Old, message.UnsafeString(r.in)) {
+		if r.err == nil && strings.HasPrefix(each.Old, message.UnsafeString(r.unscannedInput)) {
 			return nil, false
 		}
 	}

@@ -55,7 +55,7 @@ var headerSeparatorReplacer = strings.NewReplacer("_", "-", ".", "-")
 
 // isAlias reports whether a client's header is another spelling (see route.SameHeaderName) of one that
 // edge drops, sets or removes.
-func isAlias(name string, r *message.Request, asIs bool) bool {
+func isHeaderAlias(name string, r *message.Request, asIs bool) bool {
 	rt := r.Route
 	other := func(own string) bool { return own != name && route.SameHeaderName(own, name) }
 	alias := slices.ContainsFunc(rt.Request.Remove, other) ||
@@ -85,14 +85,14 @@ type originRequest struct {
 	request             *http.Request // everything except headers and target
 	origin, target      string
 	route               *route.Route
-	client              *message.Request
+	clientRequest       *message.Request
 	clientTarget        string // before the rewrite
-	errorPage           bool   // the response got its status from fallback.status
+	isErrorPage         bool   // the response got its status from fallback.status
 	replacements        []route.Replacement
 	fields              []message.Field
 	trustIdempotencyKey bool
 	onInformational     func(status int, fields []message.Field) // see Origin
-	scratch             *any                                     // see Origin
+	originScratch       *any                                     // see Origin
 	graphQL             *message.GraphQLQuery                    // may be nil
 }
 
@@ -105,7 +105,7 @@ func (p *Proxy) newRequest(ctx context.Context, r *message.Request, asIs bool) o
 
 // newRequestIn is newRequest for the named origin, in the given memory.
 func (p *Proxy) newRequestIn(ctx context.Context, r *message.Request, asIs bool, origin string, m *fetchScratch) originRequest {
-	q := p.newRequestHeader(r, asIs, origin, &m.scratch)
+	q := p.newRequestHeader(r, asIs, origin, &m.requestScratch)
 	out := http.Request{Method: r.Method, Host: originHost(r, asIs), ProtoMajor: 1, ProtoMinor: 1, Proto: "HTTP/1.1"}
 	if r.Client.IsValid() { // for origins that use the PROXY protocol
 		out.RemoteAddr = string(r.AppendAddresses(make([]byte, 0, 128)))
@@ -116,14 +116,14 @@ func (p *Proxy) newRequestIn(ctx context.Context, r *message.Request, asIs bool,
 }
 
 // newRequestHeader builds everything except the http.Request. The header list uses m.
-func (p *Proxy) newRequestHeader(r *message.Request, asIs bool, origin string, m *scratch) originRequest {
+func (p *Proxy) newRequestHeader(r *message.Request, asIs bool, origin string, m *requestScratch) originRequest {
 	fields := m.fields[:0]
 	if cap(fields) < len(r.Fields)+8 {
 		fields = make([]message.Field, 0, len(r.Fields)+8)
 	}
 	for _, f := range r.Fields {
 		if message.IsHopByHop(f.Name) || isUntrusted(f.Name) && !allowsUntrusted(f.Name, r) || writtenByEdge(f.Name) || !asIs && message.IsConditional(f.Name) ||
-			strings.HasPrefix(f.Name, ":") || isAlias(f.Name, r, asIs) {
+			strings.HasPrefix(f.Name, ":") || isHeaderAlias(f.Name, r, asIs) {
 			continue
 		}
 		if f.Name == "if-match" || f.Name == "if-none-match" {
@@ -159,7 +159,7 @@ func (p *Proxy) newRequestHeader(r *message.Request, asIs bool, origin string, m
 	}
 	fields = message.ApplyRequestRules(fields, r, target, asIs)
 	m.fields = fields
-	return originRequest{origin: origin, target: r.Route.TargetAt(origin, target), route: r.Route, client: r, clientTarget: target,
+	return originRequest{origin: origin, target: r.Route.TargetAt(origin, target), route: r.Route, clientRequest: r, clientTarget: target,
 		replacements: r.Route.Replacements(r.Scheme, r.Host), fields: fields, trustIdempotencyKey: r.Route.IdempotencyKey, graphQL: r.GraphQL}
 }
 
@@ -270,6 +270,6 @@ func (x *Responder) passRequest() originRequest {
 		out.request = x.httpReq.WithContext(x.httpReq.Context())
 		out.request.Close, out.request.Host = false, x.r.Authority
 	}
-	out.onInformational, out.scratch = x.onEarly, &x.scratch.origin
+	out.onInformational, out.originScratch = x.onInformational, &x.scratch.originScratch
 	return out
 }

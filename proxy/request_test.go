@@ -81,9 +81,9 @@ func TestOriginRequest(t *testing.T) {
 				resp.Body.Close()
 				host = "a.test"
 			} else {
-				f.mustPass()
+				f.mustPassThrough()
 			}
-			want(t, "requests", f.origin.log(), "main "+cmp.Or(test.target, "/a"))
+			want(t, "requests", f.origin.requestLog(), "main "+cmp.Or(test.target, "/a"))
 			want(t, "host", f.origin.requests[0].Host, host)
 			wantFields(t, f.origin.requests[0].fields, test.want)
 		})
@@ -92,7 +92,7 @@ func TestOriginRequest(t *testing.T) {
 
 func TestPassSendsMethodAndBody(t *testing.T) {
 	f := newFixture(t, route.Policy{}, nil, "POST /a", nil)
-	f.mustPass()
+	f.mustPassThrough()
 	sent := f.origin.requests[0]
 	body, _ := io.ReadAll(sent.Body)
 	want(t, "request", sent.Method+" "+string(body), "POST upload")
@@ -101,16 +101,16 @@ func TestPassSendsMethodAndBody(t *testing.T) {
 // A request that the proxy has sent is refused if it comes back.
 func TestForwardingLoop(t *testing.T) {
 	f := newFixture(t, route.Policy{}, nil, "", headers{"cdn-loop": "other"})
-	f.mustPass()
+	f.mustPassThrough()
 	f.wantResponse("200 ", nil)
 	loop, _ := message.Get(f.origin.requests[0].fields, "cdn-loop")
 	want(t, "cdn-loop", loop, "other, "+f.proxy.LoopField().Value)
 
 	again := newFixture(t, route.Policy{}, nil, "", headers{"cdn-loop": loop})
 	again.proxy = f.proxy
-	again.mustPass()
+	again.mustPassThrough()
 	again.wantResponse("508 508 Loop Detected: forwarding loop detected (CDN-Loop)\n", headers{"proxy-status": "edge; error=proxy_loop_detected"})
-	want(t, "requests", f.origin.log(), "main /a")
+	want(t, "requests", f.origin.requestLog(), "main /a")
 }
 
 // No value can escape its quotes in Forwarded.

@@ -23,24 +23,24 @@ type Responder struct {
 	deadline  time.Time // of a gRPC call, zero for none
 	cacheable bool      // see AllowCompression
 
-	scratch scratch
-	onEarly func(int, []message.Field) // x.relayEarly, bound once
+	scratch         requestScratch
+	onInformational func(int, []message.Field) // x.relayEarly, bound once
 
-	earlyMu          sync.Mutex // guards final: a 1xx may arrive on another goroutine
+	informationalMu  sync.Mutex // guards final: a 1xx may arrive on another goroutine
 	gotFinalResponse bool       // the final response has arrived
 }
 
 // Reset prepares x for a request. hr supplies the context and the body.
 func (x *Responder) Reset(p *Proxy, w http.ResponseWriter, hr *http.Request, r *message.Request) {
 	clear(x.scratch.fields[:cap(x.scratch.fields)])
-	*x = Responder{proxy: p, w: w, httpReq: hr, r: r, scratch: x.scratch, onEarly: x.onEarly}
-	if x.onEarly == nil {
-		x.onEarly = x.relayEarly
+	*x = Responder{proxy: p, w: w, httpReq: hr, r: r, scratch: x.scratch, onInformational: x.onInformational}
+	if x.onInformational == nil {
+		x.onInformational = x.relayInformational
 	}
 }
 
 // Reusable reports, after Forward and Relay, whether the origin client has released the request.
-func (x *Responder) Reusable() bool { return x.scratch.origin != nil }
+func (x *Responder) Reusable() bool { return x.scratch.originScratch != nil }
 
 // Poison overwrites the memory that the next request will reuse; see package poison.
 func (x *Responder) Poison() { poison.Fields(x.scratch.fields) }
@@ -70,9 +70,9 @@ func (x *Responder) Forward() (Response, error) {
 	}
 	resp, err := x.proxy.fetch(x.r, &out)
 	other := x.proxy.fallBack(x.httpReq.Context(), x.r, out.origin, true, out.onInformational, resp.Response, err)
-	x.earlyMu.Lock()
+	x.informationalMu.Lock()
 	x.gotFinalResponse = true
-	x.earlyMu.Unlock()
+	x.informationalMu.Unlock()
 	if other != nil {
 		x.r.Outcome.Detail = DetailFallback
 		return *other, nil
@@ -81,9 +81,9 @@ func (x *Responder) Forward() (Response, error) {
 }
 
 // relayEarly relays a 1xx response unless the final one has arrived.
-func (x *Responder) relayEarly(status int, fields []message.Field) {
-	x.earlyMu.Lock()
-	defer x.earlyMu.Unlock()
+func (x *Responder) relayInformational(status int, fields []message.Field) {
+	x.informationalMu.Lock()
+	defer x.informationalMu.Unlock()
 	if !x.gotFinalResponse {
 		x.Early(status, fields)
 	}

@@ -47,7 +47,7 @@ func TestRelay(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			f := newFixture(t, test.policy, map[string]reply{"main": test.reply}, test.request, nil)
-			want(t, "aborted", f.pass(f.w), test.aborted)
+			want(t, "aborted", f.passThrough(f.w), test.aborted)
 			f.wantResponse(test.result, test.header)
 			want(t, "trailer", f.w.Result().Trailer.Get("X-Sum"), test.trailer)
 			want(t, "dropped clients", f.proxy.Stats().ClientsDropped.Load(), 0)
@@ -62,6 +62,6 @@ func (disconnectedWriter) Write([]byte) (int, error) { return 0, io.ErrClosedPip
 
 func TestRelayToDisconnectedClient(t *testing.T) {
 	f := newFixture(t, route.Policy{}, map[string]reply{"main": {body: "ok"}}, "", nil)
-	want(t, "aborted", f.pass(disconnectedWriter{f.w}), true)
+	want(t, "aborted", f.passThrough(disconnectedWriter{f.w}), true)
 	want(t, "dropped clients", f.proxy.Stats().ClientsDropped.Load(), 1)
 }

@@ -36,7 +36,7 @@ func (p *Proxy) Subrequest(ctx context.Context, w http.ResponseWriter, r *messag
 		}
 		x.Relay(&got)
 	default:
-		defer discard(resp)
+		defer discardResponse(resp)
 		return slices.Clone(fields), true
 	}
 	return nil, false

@@ -31,7 +31,7 @@ func TestSubrequest(t *testing.T) {
 			fields, ok := f.proxy.Subrequest(f.ctx, f.w, f.r, "/auth", func(fields []message.Field) []message.Field {
 				return append(fields, message.Field{"x-forwarded-method", "POST"})
 			})
-			want(t, "requests", f.origin.log(), "main /auth")
+			want(t, "requests", f.origin.requestLog(), "main /auth")
 			sent := f.origin.requests[0]
 			want(t, "GET without a body", sent.Method == "GET" && sent.Body == nil, true)
 			want(t, "try is disabled", target.IsExact(sent.Context()), true)

@@ -27,7 +27,7 @@ type eventBuffer struct {
 	size          int64
 	lastID        string
 	retryDelay    time.Duration
-	changed       chan struct{} // closed by the next event; nil once the stream has ended
+	changedCh     chan struct{} // closed by the next event; nil once the stream has ended
 }
 
 // add appends the event that s has just scanned.
@@ -40,15 +40,15 @@ func (b *eventBuffer) add(text []byte, s *eventScanner) {
 	b.retryDelay = cmp.Or(s.retryDelay, b.retryDelay)
 	e := event{text, s.id, time.Now()}
 	b.events = append(b.events, e)
-	b.grow(e.size())
+	b.addSize(e.size())
 	for len(b.events) > 1 && b.mustEvict(e.arrivedAt) {
-		b.grow(-b.events[0].size())
+		b.addSize(-b.events[0].size())
 		b.events[0] = event{}
 		b.events = b.events[1:]
 		b.firstPosition++
 	}
-	close(b.changed)
-	b.changed = make(chan struct{})
+	close(b.changedCh)
+	b.changedCh = make(chan struct{})
 }
 
 func (b *eventBuffer) mustEvict(now time.Time) bool {
@@ -59,7 +59,7 @@ func (b *eventBuffer) mustEvict(now time.Time) bool {
 	return b.size > b.replayBytes+burstBytes || b.size > b.replayBytes && now.Sub(b.events[0].arrivedAt) > burstTime
 }
 
-func (b *eventBuffer) grow(n int64) {
+func (b *eventBuffer) addSize(n int64) {
 	b.size += n
 	b.stats.Bytes.Add(n)
 }
@@ -68,9 +68,9 @@ func (b *eventBuffer) grow(n int64) {
 func (b *eventBuffer) close() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.grow(-b.size)
-	close(b.changed)
-	b.changed = nil
+	b.addSize(-b.size)
+	close(b.changedCh)
+	b.changedCh = nil
 }
 
 // endPosition returns the position that the next event will have.
@@ -92,7 +92,7 @@ func (b *eventBuffer) positionAfter(id string) (position int64, ok bool) {
 			found++
 		}
 	}
-	return position, found == 1 && b.changed != nil
+	return position, found == 1 && b.changedCh != nil
 }
 
 // eventsFrom returns the text of n whole events, starting at position. If n is 0, the caller can block
@@ -115,5 +115,5 @@ func (b *eventBuffer) eventsFrom(position int64) (text []byte, n int64, wait <-c
 		}
 		n++
 	}
-	return text, n, b.changed
+	return text, n, b.changedCh
 }

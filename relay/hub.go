@@ -73,15 +73,15 @@ func (hubs *Hubs[H]) Wait() {
 
 type hub[H any] struct {
 	eventBuffer
-	hubs   *Hubs[H]
-	key    string
-	cancel context.CancelFunc
-	opened chan struct{} // closed when the origin has responded or failed
-	header *H            // nil if the response cannot be shared
+	hubs     *Hubs[H]
+	key      string
+	cancel   context.CancelFunc
+	openedCh chan struct{} // closed when the origin has responded or failed
+	header   *H            // nil if the response cannot be shared
 
 	// Guarded by hubs.mu.
-	subscribers int
-	idleSince   time.Time
+	subscriberCount int
+	idleSince       time.Time
 }
 
 // Has reports whether a key has a stream.
@@ -103,12 +103,12 @@ func (hubs *Hubs[H]) Subscribe(key string, replay int64, open Opener[H]) *Subscr
 			return nil
 		}
 		ctx, cancel := context.WithCancel(hubs.ctx)
-		h = &hub[H]{hubs: hubs, key: key, cancel: cancel, opened: make(chan struct{})}
-		h.replayBytes, h.stats, h.changed = replay, hubs.stats, make(chan struct{})
+		h = &hub[H]{hubs: hubs, key: key, cancel: cancel, openedCh: make(chan struct{})}
+		h.replayBytes, h.stats, h.changedCh = replay, hubs.stats, make(chan struct{})
 		hubs.byKey[key] = h
 		defer hubs.goroutines.Go(func() { h.run(ctx, open) }) // start only after the subscriber has its position
 	}
-	h.subscribers++
+	h.subscriberCount++
 	hubs.stats.Subscribers.Add(1)
 	return &Subscriber[H]{hub: h, nextPosition: h.endPosition()}
 }
@@ -117,14 +117,14 @@ func (h *hub[H]) unsubscribe() {
 	h.hubs.mu.Lock()
 	defer h.hubs.mu.Unlock()
 	h.stats.Subscribers.Add(-1)
-	if h.subscribers--; h.subscribers > 0 {
+	if h.subscriberCount--; h.subscriberCount > 0 {
 		return
 	}
 	h.idleSince = time.Now()
 	time.AfterFunc(hubLinger, func() {
 		h.hubs.mu.Lock()
 		defer h.hubs.mu.Unlock()
-		if h.subscribers == 0 && time.Since(h.idleSince) >= hubLinger {
+		if h.subscriberCount == 0 && time.Since(h.idleSince) >= hubLinger {
 			h.remove()
 		}
 	})
@@ -141,7 +141,7 @@ func (h *hub[H]) remove() {
 func (h *hub[H]) run(ctx context.Context, open Opener[H]) {
 	header, body, err := open(ctx, "")
 	h.header = header
-	close(h.opened)
+	close(h.openedCh)
 	switch {
 	case err == nil:
 		h.stats.Streams.Add(1)

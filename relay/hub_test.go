@@ -21,7 +21,7 @@ type hubFixture struct {
 	mu      sync.Mutex
 	lastIDs []string // Last-Event-ID of each request
 	stream  *io.PipeWriter
-	failure error
+	openErr error
 }
 
 func withHubFixture(t *testing.T, test func(*testing.T, *hubFixture)) {
@@ -40,8 +40,8 @@ func withHubFixture(t *testing.T, test func(*testing.T, *hubFixture)) {
 func (b *hubFixture) open(ctx context.Context, lastID string) (*int, io.ReadCloser, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.lastIDs = append(b.lastIDs, lastID); b.failure != nil {
-		return nil, nil, b.failure
+	if b.lastIDs = append(b.lastIDs, lastID); b.openErr != nil {
+		return nil, nil, b.openErr
 	}
 	r, w := io.Pipe()
 	context.AfterFunc(ctx, func() { r.Close() })
@@ -100,7 +100,7 @@ func TestHubReconnects(t *testing.T) {
 			b.stream.CloseWithError(io.ErrUnexpectedEOF)
 			b.want(s, 2*time.Second, "id: 1\n\n", false)
 			b.publish("id: 2\n\n")
-			b.failure = failure
+			b.openErr = failure
 			b.stream.Close()
 			b.want(s, time.Minute, "id: 2\n\n", true)
 			if want := append([]string{"", "1"}, slices.Repeat([]string{"2"}, tries)...); !slices.Equal(b.lastIDs, want) {

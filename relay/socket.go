@@ -25,7 +25,7 @@ func CopySocket(ctx, drain context.Context, client, origin io.ReadWriteCloser) {
 	copyBothWays(ctx, client, origin, func(toClient *socketWriter) error {
 		frames := new(frameScanner)
 		w := drainWriter{to: toClient, scanner: frames, onStop: func() {
-			if !frames.closed {
+			if !frames.sawCloseFrame {
 				_, _ = io.WriteString(toClient, goingAwayFrame) // a failure ends the socket
 			}
 			time.AfterFunc(socketLinger, toClient.closeBoth)
@@ -65,23 +65,23 @@ func copyBothWays(ctx context.Context, client, origin io.ReadWriteCloser, downst
 
 // socketWriter is the writing end of one direction of a socket.
 type socketWriter struct {
-	to        io.Writer
-	closeBoth func() // closes both connections
-	failed    bool
-	activity  atomic.Uint64 // incremented before and after each write, so odd during one
-	ended     atomic.Bool
+	to            io.Writer
+	closeBoth     func() // closes both connections
+	failed        bool
+	writeSequence atomic.Uint64 // incremented before and after each write, so odd during one
+	writeClosed   atomic.Bool
 }
 
 func (d *socketWriter) Write(p []byte) (int, error) {
-	d.activity.Add(1)
-	defer d.activity.Add(1)
+	d.writeSequence.Add(1)
+	defer d.writeSequence.Add(1)
 	n, err := d.to.Write(p)
 	d.failed = err != nil
 	return n, err
 }
 
 func (d *socketWriter) closeWrite() {
-	d.ended.Store(true)
+	d.writeClosed.Store(true)
 	if half, ok := d.to.(interface{ CloseWrite() error }); ok {
 		_ = half.CloseWrite() // the other direction notices a broken connection
 	}
@@ -89,12 +89,12 @@ func (d *socketWriter) closeWrite() {
 
 // closeWhenIdle closes the socket once this direction has been idle for socketLinger.
 func (d *socketWriter) closeWhenIdle() {
-	if d.ended.Load() {
+	if d.writeClosed.Load() {
 		return
 	}
-	before := d.activity.Load()
+	before := d.writeSequence.Load()
 	time.AfterFunc(socketLinger, func() {
-		if before%2 == 0 && d.activity.Load() == before {
+		if before%2 == 0 && d.writeSequence.Load() == before {
 			d.closeBoth()
 		} else {
 			d.closeWhenIdle()
@@ -104,10 +104,10 @@ func (d *socketWriter) closeWhenIdle() {
 
 // frameScanner finds the ends of WebSocket frames (RFC 6455 5.2).
 type frameScanner struct {
-	header    [14]byte
-	headerLen int    // header bytes read so far
-	remaining uint64 // payload bytes left
-	closed    bool   // a Close frame has been seen
+	header        [14]byte
+	headerLen     int    // header bytes read so far
+	remaining     uint64 // payload bytes left
+	sawCloseFrame bool   // a Close frame has been seen
 }
 
 func (s *frameScanner) atBoundary() bool { return s.headerLen == 0 && s.remaining == 0 }
@@ -131,7 +131,7 @@ func (s *frameScanner) scan(p []byte) int {
 		need += 4 // masking key
 	}
 	if s.headerLen == need {
-		*s = frameScanner{remaining: length, closed: s.closed || s.header[0]&0x0f == 8}
+		*s = frameScanner{remaining: length, sawCloseFrame: s.sawCloseFrame || s.header[0]&0x0f == 8}
 	}
 	return 1
 }

@@ -24,13 +24,13 @@ type Subscriber[H any] struct {
 func (s *Subscriber[H]) Close() { s.hub.unsubscribe() }
 
 // Opened returns a channel that is closed when the origin has responded or failed.
-func (s *Subscriber[H]) Opened() <-chan struct{} { return s.hub.opened }
+func (s *Subscriber[H]) Opened() <-chan struct{} { return s.hub.openedCh }
 
 // Header returns the stream's header. It returns nil before Opened is closed, or if the response cannot
 // be shared.
 func (s *Subscriber[H]) Header() *H {
 	select {
-	case <-s.hub.opened:
+	case <-s.hub.openedCh:
 		return s.hub.header
 	default:
 		return nil

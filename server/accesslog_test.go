@@ -58,7 +58,7 @@ func TestRequestsAreLogged(t *testing.T) {
 		waitForLogLines(t, path, n+1) // the line may be written after the client has the response
 		client.do(t, r)
 		waitForLogLines(t, path, n+2)
-		if resp, err := client.Get(client.base + "/abort"); err == nil {
+		if resp, err := client.Get(client.baseURL + "/abort"); err == nil {
 			_, _ = io.Copy(io.Discard, resp.Body)
 			_ = resp.Body.Close()
 		}

@@ -16,7 +16,7 @@ func TestUnknownChallengesAreOrdinaryRequests(t *testing.T) {
 		}
 	}
 	// Without a pending challenge, a TLS-ALPN-01 handshake fails.
-	if c, err := tls.Dial("tcp", e.https, e.clientTLSConfig("acme-tls/1")); err == nil {
+	if c, err := tls.Dial("tcp", e.httpsAddr, e.clientTLSConfig("acme-tls/1")); err == nil {
 		_ = c.Close()
 		t.Error("acme-tls/1 was agreed on without a challenge")
 	}

@@ -31,10 +31,10 @@ const (
 
 // keyPair is a loaded certificate and its source files.
 type keyPair struct {
-	files       Certificate
-	detector    *filechange.Detector // nil for the development certificate
-	digests     [2][sha256.Size]byte // of the Cert and Key files
-	certificate *tls.Certificate
+	files          Certificate
+	changeDetector *filechange.Detector // nil for the development certificate
+	fileDigests    [2][sha256.Size]byte // of the Cert and Key files
+	certificate    *tls.Certificate
 }
 
 // certificateSet is an immutable set of certificates, indexed by name.
@@ -43,7 +43,7 @@ type certificateSet struct {
 	byName map[string][]*tls.Certificate // in configuration order; wildcards under "*.example.com"
 	// fallback is served if no certificate matches the client's name. If it is nil, the handshake
 	// fails.
-	fallback *tls.Certificate
+	fallbackCert *tls.Certificate
 	// isDevelopment is true if no certificates are configured and the set holds a generated one.
 	isDevelopment bool
 }
@@ -100,7 +100,7 @@ func developmentCertificateSet(config Config, log *slog.Logger) (*certificateSet
 // loadKeyPairFiles reads a key pair. Parsing and matching a key is expensive, so it reuses the previous
 // certificate if the contents of both files are unchanged.
 func loadKeyPairFiles(files Certificate, previous keyPair) (keyPair, error) {
-	p := keyPair{files: files, detector: filechange.New(files.Cert, files.Key)}
+	p := keyPair{files: files, changeDetector: filechange.New(files.Cert, files.Key)}
 	chain, err := pemfile.Read(files.Cert)
 	if err != nil {
 		return keyPair{}, err
@@ -109,7 +109,7 @@ func loadKeyPairFiles(files Certificate, previous keyPair) (keyPair, error) {
 	if err != nil {
 		return keyPair{}, err
 	}
-	if p.digests = [2][sha256.Size]byte{sha256.Sum256(chain.Text), sha256.Sum256(key.Text)}; p.digests == previous.digests {
+	if p.fileDigests = [2][sha256.Size]byte{sha256.Sum256(chain.Text), sha256.Sum256(key.Text)}; p.fileDigests == previous.fileDigests {
 		p.certificate = previous.certificate
 		return p, nil
 	}
@@ -133,7 +133,7 @@ func newCertificates(pairs []keyPair, unknown string) (*certificateSet, error) {
 	switch unknown {
 	case "", unknownSNIServeFirst:
 		if len(pairs) > 0 {
-			s.fallback = pairs[0].certificate
+			s.fallbackCert = pairs[0].certificate
 		}
 	case unknownSNIRefuse:
 	default:
@@ -141,7 +141,7 @@ func newCertificates(pairs []keyPair, unknown string) (*certificateSet, error) {
 		if len(named) == 0 {
 			return nil, fmt.Errorf("server: tls.unknown: no certificate covers %q: add one under tls.certificates, or use first or refuse", unknown)
 		}
-		s.fallback = named[0]
+		s.fallbackCert = named[0]
 	}
 	return s, nil
 }
@@ -169,7 +169,7 @@ func (s *certificateSet) choose(hello *tls.ClientHelloInfo, managed *certs.Manag
 		candidates = append(slices.Clip(candidates), managed.Certificates(serverName(hello.ServerName))...)
 	}
 	if len(candidates) == 0 {
-		return s.fallback, false
+		return s.fallbackCert, false
 	}
 	var usable *tls.Certificate
 	now := time.Now()

@@ -45,7 +45,7 @@ func TestChangedCertificateIsReloaded(t *testing.T) {
 	old, other := writeCertificate(t, "old", false, "a.test"), writeCertificate(t, "other", false, "b.test")
 	config.TLS.Certificates = []Certificate{old, other}
 	e := start(t, setup{config: config})
-	servedFor := func(name string) string { return servedCommonName(t, e.https, &tls.Config{ServerName: name}) }
+	servedFor := func(name string) string { return servedCommonName(t, e.httpsAddr, &tls.Config{ServerName: name}) }
 	if got := servedFor("a.test"); got != "old" {
 		t.Fatalf("shown %q", got)
 	}
@@ -175,7 +175,7 @@ func TestUnknownServerNames(t *testing.T) {
 	} {
 		config := Config{HTTPS: []string{"127.0.0.1:0"}, TLS: TLS{Unknown: test.unknown, Certificates: []Certificate{first, second, local}}}
 		e := start(t, setup{config: config})
-		c, err := tls.Dial("tcp", e.https, &tls.Config{ServerName: test.name, InsecureSkipVerify: true})
+		c, err := tls.Dial("tcp", e.httpsAddr, &tls.Config{ServerName: test.name, InsecureSkipVerify: true})
 		switch {
 		case err != nil && (test.want != "" || !strings.HasSuffix(err.Error(), "tls: unrecognized name")):
 			t.Errorf("%+v: %v", test, err)
@@ -206,7 +206,7 @@ func TestUnknownServerNames(t *testing.T) {
 func TestUnexpiredCertificateIsPreferred(t *testing.T) {
 	files := []Certificate{writeCertificateUntil(t, "expired", time.Now().Add(-time.Minute), "a.test"), writeCertificate(t, "good", false, "a.test")}
 	e := start(t, setup{config: Config{HTTPS: []string{"127.0.0.1:0"}, TLS: TLS{Certificates: files}}})
-	if got := servedCommonName(t, e.https, &tls.Config{ServerName: "a.test"}); got != "good" {
+	if got := servedCommonName(t, e.httpsAddr, &tls.Config{ServerName: "a.test"}); got != "good" {
 		t.Errorf("shown %q", got)
 	}
 	waitFor(t, "the log tells of it", func() bool { return strings.Contains(e.log.String(), "certificate has expired") })

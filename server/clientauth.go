@@ -76,6 +76,6 @@ func (s *Server) clientCA(name string) string {
 // file. It checks the verified chains against the current authority, because a reload may have changed
 // it since the handshake.
 func (s *Server) verifyClientCert(file string, state *tls.ConnectionState) bool {
-	authority := s.liveConfig.Load().authorities[file]
+	authority := s.liveConfig.Load().clientAuthorities[file]
 	return authority != nil && s.clientCA(state.ServerName) == file && authority.issuedClientCert(state)
 }

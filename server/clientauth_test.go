@@ -49,24 +49,24 @@ func clientAuthorityFile(t *testing.T) (file string, client tls.Certificate) {
 // mtlsEdge is a server on which staff.test requires client certificates and plain.test does not.
 type mtlsEdge struct {
 	*edge
-	setup  setup
-	hooks  Hooks
-	table  *route.Table
-	file   string
-	client tls.Certificate
+	setup      setup
+	hooks      Hooks
+	table      *route.Table
+	caFile     string
+	clientCert tls.Certificate
 }
 
 func startMTLS(t *testing.T) *mtlsEdge {
 	t.Helper()
 	g := &mtlsEdge{}
-	g.file, g.client = clientAuthorityFile(t)
+	g.caFile, g.clientCert = clientAuthorityFile(t)
 	g.setup = setup{hosts: []route.Host{
 		{Names: []string{"plain.test"}, Policy: route.Policy{Origin: "o"}},
-		{Names: []string{"staff.test", "*.staff.test"}, ClientCA: g.file, Policy: route.Policy{Origin: "o"},
+		{Names: []string{"staff.test", "*.staff.test"}, ClientCA: g.caFile, Policy: route.Policy{Origin: "o"},
 			Redirects: []route.Redirect{{Scheme: "http", Path: "/go", To: "https://{host}{target}"}}},
 	}}
 	g.setup.config.HTTP, g.setup.config.HTTPS = []string{"127.0.0.1:0"}, []string{"127.0.0.1:0"}
-	g.setup.config.ClientCAs = []string{g.file}
+	g.setup.config.ClientCAs = []string{g.caFile}
 	g.setup.config.TLS.Certificates = []Certificate{writeCertificate(t, "all", false, "plain.test", "staff.test", "*.staff.test")}
 	g.hooks = g.setup.fillDefaults(t)
 	var err error
@@ -91,13 +91,13 @@ func (g *mtlsEdge) connect(t *testing.T, proto message.Proto, sni string, certif
 	config := &tls.Config{ServerName: sni, InsecureSkipVerify: true, Certificates: certificates}
 	if proto == message.HTTP3 {
 		tr := &http3.Transport{TLSClientConfig: config, Dial: func(ctx context.Context, _ string, tc *tls.Config, qc *quic.Config) (*quic.Conn, error) {
-			return quic.DialAddr(ctx, g.https, tc, qc)
+			return quic.DialAddr(ctx, g.httpsAddr, tc, qc)
 		}}
 		t.Cleanup(func() { _ = tr.Close() })
 		return plainClient(tr)
 	}
 	tr := &http.Transport{TLSClientConfig: config, ForceAttemptHTTP2: proto == message.HTTP2, DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, network, g.https)
+		return new(net.Dialer).DialContext(ctx, network, g.httpsAddr)
 	}}
 	t.Cleanup(tr.CloseIdleConnections)
 	return plainClient(tr)
@@ -124,16 +124,16 @@ func TestClientCertificates(t *testing.T) {
 			want            int
 		}{
 			{"nobody is asked where none is wanted", "plain.test", "plain.test", nil, 200},
-			{"with one", "staff.test", "staff.test", []tls.Certificate{g.client}, 200},
-			{"with one, by a wildcard", "a.b.staff.test", "A.B.staff.test.", []tls.Certificate{g.client}, 200},
+			{"with one", "staff.test", "staff.test", []tls.Certificate{g.clientCert}, 200},
+			{"with one, by a wildcard", "a.b.staff.test", "A.B.staff.test.", []tls.Certificate{g.clientCert}, 200},
 			{"without", "staff.test", "staff.test", nil, 0},
 			{"of a outsider", "staff.test", "staff.test", []tls.Certificate{outsider}, 0},
 			{"over a connection to another host", "plain.test", "staff.test", nil, 421},
-			{"over a connection to another host, with one at hand", "plain.test", "staff.test", []tls.Certificate{g.client}, 421},
+			{"over a connection to another host, with one at hand", "plain.test", "staff.test", []tls.Certificate{g.clientCert}, 421},
 			{"over a connection to nobody", "127.0.0.1", "staff.test", nil, 421},
 			{"over a connection to the unknown", "unknown.test", "staff.test:8443", nil, 421},
-			{"another host over a guarded connection", "staff.test", "plain.test", []tls.Certificate{g.client}, 200},
-			{"names of one host share connections", "x.staff.test", "staff.test", []tls.Certificate{g.client}, 200},
+			{"another host over a guarded connection", "staff.test", "plain.test", []tls.Certificate{g.clientCert}, 200},
+			{"names of one host share connections", "x.staff.test", "staff.test", []tls.Certificate{g.clientCert}, 200},
 		} {
 			if got := g.statusVia(t, proto, test.sni, test.host, test.certificates...); got != test.want {
 				t.Errorf("h%d, %s: %d, want %d", proto, test.name, got, test.want)
@@ -143,9 +143,9 @@ func TestClientCertificates(t *testing.T) {
 	asked := false
 	config := &tls.Config{ServerName: "plain.test", InsecureSkipVerify: true, GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 		asked = true
-		return &g.client, nil
+		return &g.clientCert, nil
 	}}
-	if servedCommonName(t, g.https, config); asked {
+	if servedCommonName(t, g.httpsAddr, config); asked {
 		t.Error("clients of a host without client_ca were asked for a certificate")
 	}
 }
@@ -166,7 +166,7 @@ func TestClientCertificatesOverPlainHTTP(t *testing.T) {
 func TestClientAuthorityChanges(t *testing.T) {
 	for _, proto := range []message.Proto{message.HTTP1, message.HTTP2, message.HTTP3} {
 		g := startMTLS(t)
-		open := g.connect(t, proto, "staff.test", g.client)
+		open := g.connect(t, proto, "staff.test", g.clientCert)
 		if got := g.status(t, open, "staff.test"); got != 200 {
 			t.Fatalf("h%d: %d", proto, got)
 		}
@@ -175,7 +175,7 @@ func TestClientAuthorityChanges(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := os.WriteFile(g.file, content, 0o600); err != nil {
+		if err := os.WriteFile(g.caFile, content, 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if err := g.Apply(g.liveConfig.Load().config); err != nil {
@@ -184,7 +184,7 @@ func TestClientAuthorityChanges(t *testing.T) {
 		if got := g.status(t, open, "staff.test"); got != 421 {
 			t.Errorf("h%d: %d over a connection from before", proto, got)
 		}
-		if got := g.statusVia(t, proto, "staff.test", "staff.test", g.client); got != 0 {
+		if got := g.statusVia(t, proto, "staff.test", "staff.test", g.clientCert); got != 0 {
 			t.Errorf("h%d: %d with a certificate of the authority before", proto, got)
 		}
 		if got := g.statusVia(t, proto, "staff.test", "staff.test", client); got != 200 {
@@ -199,7 +199,7 @@ func TestTicketsDoNotBypassClientAuth(t *testing.T) {
 	g := startMTLS(t)
 	sessions := tls.NewLRUClientSessionCache(1)
 	handshake := func(sni string, certificates ...tls.Certificate) (resumed bool, err error) {
-		c, err := tls.Dial("tcp", g.https, &tls.Config{ServerName: sni, InsecureSkipVerify: true, ClientSessionCache: singleKeyCache{sessions},
+		c, err := tls.Dial("tcp", g.httpsAddr, &tls.Config{ServerName: sni, InsecureSkipVerify: true, ClientSessionCache: singleKeyCache{sessions},
 			Certificates: certificates, MaxVersion: tls.VersionTLS12}) // in TLS 1.2, a rejected certificate fails the client's handshake
 		if err != nil {
 			return false, err
@@ -216,10 +216,10 @@ func TestTicketsDoNotBypassClientAuth(t *testing.T) {
 	if resumed, err := handshake("staff.test"); err == nil {
 		t.Errorf("let in without a certificate, resumed %v", resumed)
 	}
-	if resumed, err := handshake("staff.test", g.client); err != nil || resumed {
+	if resumed, err := handshake("staff.test", g.clientCert); err != nil || resumed {
 		t.Errorf("with a certificate: resumed %v, %v", resumed, err)
 	}
-	if resumed, err := handshake("staff.test", g.client); err != nil || !resumed {
+	if resumed, err := handshake("staff.test", g.clientCert); err != nil || !resumed {
 		t.Errorf("with a certificate, again: resumed %v, %v", resumed, err)
 	}
 }

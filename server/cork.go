@@ -20,7 +20,7 @@ type cork struct {
 	expectedBytes int             // bytes still to come before Uncork
 	pending       *buffers.Sized  // nil if empty
 	limit         int             // maximum size of pending
-	queue         *gate.SendQueue // nil until the first large write
+	sendQueue     *gate.SendQueue // nil until the first large write
 }
 
 // Write implements net.Conn.
@@ -59,10 +59,10 @@ func (c *conn) corkBufferLimit(expected int) int {
 	if expected <= buffers.SizedMin {
 		return buffers.SizedMin
 	}
-	if c.cork.queue == nil {
-		c.cork.queue = gate.NewSendQueue(c.Conn)
+	if c.cork.sendQueue == nil {
+		c.cork.sendQueue = gate.NewSendQueue(c.Conn)
 	}
-	return max(min(expected, c.cork.queue.FreeBytes(), buffers.SizedMax), buffers.SizedMin)
+	return max(min(expected, c.cork.sendQueue.FreeBytes(), buffers.SizedMax), buffers.SizedMin)
 }
 
 func (c *conn) flushPending() error {

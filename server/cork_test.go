@@ -16,11 +16,11 @@ import (
 // bufferMeter records the largest capacity of a buffer passed to Write.
 type bufferMeter struct {
 	writeCounter
-	largest int
+	largestCapacity int
 }
 
 func (m *bufferMeter) Write(p []byte) (int, error) {
-	m.largest = max(m.largest, cap(p))
+	m.largestCapacity = max(m.largestCapacity, cap(p))
 	return m.writeCounter.Write(p)
 }
 
@@ -48,8 +48,8 @@ func TestCorkIsLimitedBySendBuffer(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.Close()
-		if intact := bytes.Equal(<-received, body); !intact || meter.writes != test.writes || meter.largest > test.largest {
-			t.Errorf("%+v: intact %v, %d writes, a buffer of %d bytes", test, intact, meter.writes, meter.largest)
+		if intact := bytes.Equal(<-received, body); !intact || meter.writes != test.writes || meter.largestCapacity > test.largest {
+			t.Errorf("%+v: intact %v, %d writes, a buffer of %d bytes", test, intact, meter.writes, meter.largestCapacity)
 		}
 	}
 }

@@ -31,7 +31,7 @@ const (
 	developmentCALifetime   = 365 * 24 * time.Hour
 	developmentCertLifetime = 30 * 24 * time.Hour
 	// renewBefore is how long before expiry a certificate is regenerated.
-	renewBefore = 7 * 24 * time.Hour
+	developmentRenewalMargin = 7 * 24 * time.Hour
 	// maxDevelopmentNames bounds the size of the certificate.
 	maxDevelopmentNames = 100
 )
@@ -42,25 +42,25 @@ func DevelopmentCA(data string) string { return filepath.Join(data, "tls", "deve
 
 // developmentNames are the names and addresses that a development certificate covers.
 type developmentNames struct {
-	dns []string
-	ips []net.IP
+	dnsNames []string
+	ips      []net.IP
 }
 
 // developmentNamesFor returns the default local names plus the names in hosts, up to
 // maxDevelopmentNames. It skips patterns that are not valid in a certificate, such as "*".
 func developmentNamesFor(hosts []string) developmentNames {
-	names := developmentNames{dns: []string{"localhost", "edge.test", "*.edge.test"}, ips: []net.IP{net.IPv4(127, 0, 0, 1), net.IPv6loopback}}
+	names := developmentNames{dnsNames: []string{"localhost", "edge.test", "*.edge.test"}, ips: []net.IP{net.IPv4(127, 0, 0, 1), net.IPv6loopback}}
 	for _, host := range hosts {
 		host = strings.ToLower(strings.TrimSuffix(host, "."))
 		domain := strings.TrimPrefix(host, "*.")
 		ip := net.ParseIP(strings.Trim(host, "[]"))
 		switch {
-		case len(names.dns)+len(names.ips) >= maxDevelopmentNames:
+		case len(names.dnsNames)+len(names.ips) >= maxDevelopmentNames:
 			return names
 		case ip != nil && !slices.ContainsFunc(names.ips, ip.Equal):
 			names.ips = append(names.ips, ip)
-		case ip == nil && certmagic.SubjectQualifiesForCert(domain) && !strings.Contains(domain, "*") && !slices.Contains(names.dns, host):
-			names.dns = append(names.dns, host)
+		case ip == nil && certmagic.SubjectQualifiesForCert(domain) && !strings.Contains(domain, "*") && !slices.Contains(names.dnsNames, host):
+			names.dnsNames = append(names.dnsNames, host)
 		}
 	}
 	return names
@@ -68,7 +68,7 @@ func developmentNamesFor(hosts []string) developmentNames {
 
 // coveredByCert reports whether leaf is valid for all of the names.
 func (n *developmentNames) coveredByCert(leaf *x509.Certificate) bool {
-	for _, name := range n.dns {
+	for _, name := range n.dnsNames {
 		if !slices.Contains(leaf.DNSNames, name) {
 			return false
 		}
@@ -83,7 +83,7 @@ func (n *developmentNames) coveredByCert(leaf *x509.Certificate) bool {
 
 // permittedByCA reports whether the name constraints of ca allow all of the names.
 func (n *developmentNames) permittedByCA(ca *x509.Certificate) bool {
-	for _, name := range n.dns {
+	for _, name := range n.dnsNames {
 		name = strings.TrimPrefix(name, "*.")
 		if !slices.ContainsFunc(ca.PermittedDNSDomains, func(domain string) bool { return name == domain || strings.HasSuffix(name, "."+domain) }) {
 			return false
@@ -139,15 +139,15 @@ func loadPair(cert, key string, now time.Time) (*tls.Certificate, error) {
 		return nil, err
 	}
 	pair, err := tls.X509KeyPair(certPEM, keyPEM)
-	if err != nil || now.After(pair.Leaf.NotAfter.Add(-renewBefore)) || now.Before(pair.Leaf.NotBefore) {
+	if err != nil || now.After(pair.Leaf.NotAfter.Add(-developmentRenewalMargin)) || now.Before(pair.Leaf.NotBefore) {
 		return nil, nil
 	}
 	return &pair, nil
 }
 
 func developmentCATemplate(now time.Time, names developmentNames) *x509.Certificate {
-	domains := make([]string, 0, len(names.dns))
-	for _, name := range names.dns {
+	domains := make([]string, 0, len(names.dnsNames))
+	for _, name := range names.dnsNames {
 		domains = append(domains, strings.TrimPrefix(name, "*."))
 	}
 	slices.Sort(domains)
@@ -180,7 +180,7 @@ func developmentTemplate(now time.Time, names developmentNames) *x509.Certificat
 		NotAfter:    now.Add(developmentCertLifetime),
 		KeyUsage:    x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
-		DNSNames:    names.dns,
+		DNSNames:    names.dnsNames,
 		IPAddresses: names.ips,
 	}
 }

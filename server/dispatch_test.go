@@ -48,7 +48,7 @@ func TestHostHeaderHandling(t *testing.T) {
 		{Names: []string{"a.test"}, Policy: route.Policy{Origin: "o"}},
 	}})
 	e.forEachProtocol(t, func(t *testing.T, c *client) {
-		scheme, _, _ := strings.Cut(c.base, "://")
+		scheme, _, _ := strings.Cut(c.baseURL, "://")
 		own := map[string]string{"http": "80", "https": "443"}[scheme]
 		for _, test := range []struct{ host, want string }{
 			{"a.test", "a.test"},
@@ -277,7 +277,7 @@ func TestHandlersAreBounded(t *testing.T) {
 	done := make(chan int, 2)
 	for _, c := range busy {
 		go func() {
-			resp, err := c.Get(c.base + "/")
+			resp, err := c.Get(c.baseURL + "/")
 			if err != nil {
 				done <- 0
 				return

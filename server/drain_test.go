@@ -49,7 +49,7 @@ func (g *blockingHandler) get(c *client) <-chan string {
 	go func() {
 		var once sync.Once
 		defer once.Do(func() { close(begun) })
-		resp, err := c.Get(c.base + "/")
+		resp, err := c.Get(c.baseURL + "/")
 		if err != nil {
 			result <- err.Error()
 			return
@@ -78,7 +78,7 @@ func TestDrainLetsRequestsFinish(t *testing.T) {
 	var e *edge
 	e = start(t, setup{handler: g.ServeHTTP, onDraining: func() {
 		// Readiness is withdrawn first, while the listeners are still open.
-		c, err := net.Dial("tcp", e.http)
+		c, err := net.Dial("tcp", e.httpAddr)
 		if err == nil {
 			_ = c.Close()
 		}
@@ -95,7 +95,7 @@ func TestDrainLetsRequestsFinish(t *testing.T) {
 	if !<-stillListening {
 		t.Error("readiness was not withdrawn before the listeners closed")
 	}
-	for _, address := range []string{e.http, e.https} {
+	for _, address := range []string{e.httpAddr, e.httpsAddr} {
 		eventually(t, address+" closed", func() bool {
 			c, err := net.Dial("tcp", address)
 			if err == nil {
@@ -155,7 +155,7 @@ func TestDrainReportsStuckHandlers(t *testing.T) {
 	failed := make(chan struct{})
 	go func() {
 		defer close(failed)
-		if resp, err := c.Get(c.base); err == nil {
+		if resp, err := c.Get(c.baseURL); err == nil {
 			_ = resp.Body.Close()
 		}
 	}()
@@ -176,12 +176,12 @@ func TestDrainSendsConnectionCloseOnHTTP1(t *testing.T) {
 		g.entered <- struct{}{}
 		<-g.release
 	}})
-	idle, err := net.Dial("tcp", e.http)
+	idle, err := net.Dial("tcp", e.httpAddr)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer idle.Close()
-	busy, err := net.Dial("tcp", e.http)
+	busy, err := net.Dial("tcp", e.httpAddr)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -198,7 +198,7 @@ func TestDrainSendsConnectionCloseOnHTTP1(t *testing.T) {
 	e.stop()
 	eventually(t, "draining", e.IsDraining)
 	eventually(t, "listener closed", func() bool {
-		c, err := net.Dial("tcp", e.http)
+		c, err := net.Dial("tcp", e.httpAddr)
 		if err == nil {
 			_ = c.Close()
 		}
@@ -254,7 +254,7 @@ func TestDrainSendsGoawayOnHTTP3(t *testing.T) {
 	e := start(t, setup{handler: g.ServeHTTP})
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
-	conn, err := quic.DialAddr(ctx, e.https, e.clientTLSConfig("h3"), nil)
+	conn, err := quic.DialAddr(ctx, e.httpsAddr, e.clientTLSConfig("h3"), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -341,7 +341,7 @@ func TestDrainClosesHijackedConnections(t *testing.T) {
 		_, err = conn.Read(make([]byte, 1))
 		ended <- err
 	}})
-	c, err := net.Dial("tcp", e.http)
+	c, err := net.Dial("tcp", e.httpAddr)
 	if err != nil {
 		t.Fatal(err)
 	}

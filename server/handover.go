@@ -44,7 +44,7 @@ func activationKey(name string) listen.Key {
 // Preflight reports why New or Listen would fail, without disturbing a running server.
 func Preflight(config Config, acme certs.Config, sockets *listen.Sockets) error {
 	s := &Server{config: config.WithDefaults(), sockets: sockets, log: slog.New(slog.DiscardHandler)}
-	next, err := s.prepare(config)
+	next, err := s.loadLiveConfig(config)
 	if err == nil {
 		s.liveConfig.Store(next)
 		err = certs.Preflight(acme, s.HasCertificateFile)

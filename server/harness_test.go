@@ -41,8 +41,8 @@ var eventually = wiretest.Eventually
 type edge struct {
 	*Server
 	t         testing.TB
-	http      string // listen addresses
-	https     string
+	httpAddr  string // listen addresses
+	httpsAddr string
 	roots     *x509.CertPool
 	log       *wiretest.LogBuffer
 	stop      context.CancelFunc
@@ -91,7 +91,7 @@ func startWith(t testing.TB, o setup, hooks Hooks) *edge {
 	}
 	e.Server = s
 	clear, secure := s.Addresses()
-	e.http, e.https = strings.Join(clear, ","), strings.Join(secure, ",")
+	e.httpAddr, e.httpsAddr = strings.Join(clear, ","), strings.Join(secure, ",")
 	if len(secure) > 0 && len(o.config.TLS.Certificates) == 0 {
 		pem, err := os.ReadFile(DevelopmentCA(o.config.Data))
 		if err != nil {
@@ -129,9 +129,9 @@ func (e *edge) clientTLSConfig(protocols ...string) *tls.Config {
 
 // client is an HTTP client for one protocol.
 type client struct {
-	name  string
-	proto message.Proto
-	base  string // URL without a path
+	name    string
+	proto   message.Proto
+	baseURL string // URL without a path
 	*http.Client
 }
 
@@ -140,25 +140,25 @@ const clientTimeout = testTimeout
 func (e *edge) h1() *client {
 	tr := &http.Transport{DisableCompression: true}
 	e.t.Cleanup(tr.CloseIdleConnections)
-	return &client{"h1", message.HTTP1, "http://" + e.http, plainClient(tr)}
+	return &client{"h1", message.HTTP1, "http://" + e.httpAddr, plainClient(tr)}
 }
 
 func (e *edge) h1TLS() *client {
 	tr := &http.Transport{DisableCompression: true, TLSClientConfig: e.clientTLSConfig("http/1.1")}
 	e.t.Cleanup(tr.CloseIdleConnections)
-	return &client{"h1 over TLS", message.HTTP1, "https://" + e.https, plainClient(tr)}
+	return &client{"h1 over TLS", message.HTTP1, "https://" + e.httpsAddr, plainClient(tr)}
 }
 
 func (e *edge) h2() *client {
 	tr := &http.Transport{DisableCompression: true, ForceAttemptHTTP2: true, TLSClientConfig: e.clientTLSConfig()}
 	e.t.Cleanup(tr.CloseIdleConnections)
-	return &client{"h2", message.HTTP2, "https://" + e.https, plainClient(tr)}
+	return &client{"h2", message.HTTP2, "https://" + e.httpsAddr, plainClient(tr)}
 }
 
 func (e *edge) h3() *client {
 	tr := &http3.Transport{DisableCompression: true, TLSClientConfig: e.clientTLSConfig(), QUICConfig: &quic.Config{MaxIdleTimeout: testTimeout}}
 	e.t.Cleanup(func() { _ = tr.Close() })
-	return &client{"h3", message.HTTP3, "https://" + e.https, plainClient(tr)}
+	return &client{"h3", message.HTTP3, "https://" + e.httpsAddr, plainClient(tr)}
 }
 
 func plainClient(tr http.RoundTripper) *http.Client {
@@ -226,7 +226,7 @@ func (e *edge) waitNoConnections() {
 
 func (c *client) request(t testing.TB, method, path string, body io.Reader) *http.Request {
 	t.Helper()
-	r, err := http.NewRequest(method, c.base+path, body)
+	r, err := http.NewRequest(method, c.baseURL+path, body)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -241,7 +241,7 @@ func (c *client) get(t testing.TB, path string) (*http.Response, string) {
 // sendRaw sends bytes to the plain HTTP listener and reads want responses.
 func (e *edge) sendRaw(t testing.TB, request string, want int) []*http.Response {
 	t.Helper()
-	c, err := net.Dial("tcp", e.http)
+	c, err := net.Dial("tcp", e.httpAddr)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -166,8 +166,8 @@ func TestHeadersAreSentAsSet(t *testing.T) {
 				t.Errorf("%s: Date %q", path, got)
 			}
 			want := ""
-			if strings.HasPrefix(c.base, "https") && c.proto != message.HTTP3 {
-				want = `h3=":` + e.https[strings.LastIndexByte(e.https, ':')+1:] + `"; ma=86400`
+			if strings.HasPrefix(c.baseURL, "https") && c.proto != message.HTTP3 {
+				want = `h3=":` + e.httpsAddr[strings.LastIndexByte(e.httpsAddr, ':')+1:] + `"; ma=86400`
 			}
 			if got := strings.Join(resp.Header["Alt-Svc"], "|"); got != want {
 				t.Errorf("%s: Alt-Svc %q, want %q", path, got, want)

@@ -71,7 +71,7 @@ func TestAltSvcPort(t *testing.T) {
 	for port, want := range map[int]string{0: "", 443: `h3=":443"`} {
 		e := start(t, setup{config: Config{HTTPS: []string{"127.0.0.1:0"}, AltSvcPort: port}})
 		if port == 0 {
-			want = fmt.Sprintf("h3=%q", e.https[strings.LastIndexByte(e.https, ':'):])
+			want = fmt.Sprintf("h3=%q", e.httpsAddr[strings.LastIndexByte(e.httpsAddr, ':'):])
 		}
 		resp, _ := e.h2().get(t, "/")
 		if got, _, _ := strings.Cut(resp.Header.Get("Alt-Svc"), ";"); got != want {

@@ -25,7 +25,7 @@ func unixClient(t *testing.T, e *edge, path, scheme string) *client {
 		return new(net.Dialer).DialContext(ctx, "unix", path)
 	}}
 	t.Cleanup(tr.CloseIdleConnections)
-	return &client{base: scheme + "://localhost", Client: plainClient(tr)}
+	return &client{baseURL: scheme + "://localhost", Client: plainClient(tr)}
 }
 
 func TestUnixSockets(t *testing.T) {
@@ -45,7 +45,7 @@ func TestUnixSockets(t *testing.T) {
 		b, _ := io.ReadAll(r.Body)
 		_, _ = io.WriteString(w, string(b)+large)
 	}})
-	if got, want := e.http+" "+e.https, "unix:"+clear+" unix:"+secure; got != want {
+	if got, want := e.httpAddr+" "+e.httpsAddr, "unix:"+clear+" unix:"+secure; got != want {
 		t.Errorf("listens on %s, want %s", got, want)
 	}
 	for path, scheme := range map[string]string{clear: "http", secure: "https"} {

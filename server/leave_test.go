@@ -20,7 +20,7 @@ func TestLeaveAndCancel(t *testing.T) {
 	e := start(t, setup{})
 	e.forEachProtocol(t, func(t *testing.T, c *client) {
 		get := func() *http.Response {
-			resp, err := c.Get(c.base + "/")
+			resp, err := c.Get(c.baseURL + "/")
 			if err != nil {
 				t.Fatal(err)
 			}

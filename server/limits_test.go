@@ -75,23 +75,23 @@ func TestConnectionLimits(t *testing.T) {
 			e := start(t, setup{config: Config{Limits: test.limits}})
 			var open []net.Conn
 			for _, from := range test.open {
-				c := dialFrom(t, from, e.http)
+				c := dialFrom(t, from, e.httpAddr)
 				if !isServed(t, c) {
 					t.Fatalf("%s is not served", from)
 				}
 				open = append(open, c)
 			}
-			if isServed(t, dialFrom(t, test.refused, e.http)) || e.refusedCount(test.why) != 1 {
+			if isServed(t, dialFrom(t, test.refused, e.httpAddr)) || e.refusedCount(test.why) != 1 {
 				t.Errorf("one more was served, or not counted: %d", e.refusedCount(test.why))
 			}
-			if test.ok != "" && !isServed(t, dialFrom(t, test.ok, e.http)) {
+			if test.ok != "" && !isServed(t, dialFrom(t, test.ok, e.httpAddr)) {
 				t.Errorf("%s is not served", test.ok)
 			}
 			if err := dialQUIC(t, e, test.refused); !isRefusal(err) || e.refusedCount(test.why) < 2 {
 				t.Errorf("QUIC: %v, %d refused", err, e.refusedCount(test.why))
 			}
 			_ = open[0].Close()
-			eventually(t, "a place is free again", func() bool { return isServed(t, dialFrom(t, test.refused, e.http)) })
+			eventually(t, "a place is free again", func() bool { return isServed(t, dialFrom(t, test.refused, e.httpAddr)) })
 		})
 	}
 }
@@ -108,7 +108,7 @@ func dialQUIC(t testing.TB, e *edge, from string) error {
 	defer tr.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
-	to, _ := net.ResolveUDPAddr("udp", e.https)
+	to, _ := net.ResolveUDPAddr("udp", e.httpsAddr)
 	config := e.clientTLSConfig("h3")
 	config.ServerName = "127.0.0.1"
 	c, err := tr.Dial(ctx, to, config, nil)
@@ -148,7 +148,7 @@ func TestHandshakeLimits(t *testing.T) {
 			return n
 		}
 		busy, refused := e.Stats().Gate.HandshakesBusy.Load(), refusals()
-		c := dialFrom(t, from, e.https)
+		c := dialFrom(t, from, e.httpsAddr)
 		_, _ = io.WriteString(c, "\x16\x03\x01") // an incomplete record header
 		eventually(t, "it is let in or refused", func() bool {
 			return e.Stats().Gate.HandshakesBusy.Load() > busy || refusals() > refused

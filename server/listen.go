@@ -33,7 +33,7 @@ func (s *Server) Listen() error {
 		return errors.New("server: no listener: configure http or https, such as http: [127.0.0.1:8080]")
 	}
 	var opened closers
-	err := s.open(&opened)
+	err := s.openListeners(&opened)
 	if err != nil {
 		s.listeners, s.engines = nil, nil
 		return errors.Join(err, opened.close())
@@ -72,7 +72,7 @@ func (s *sockets) close() (err error) {
 	return err
 }
 
-func (s *Server) open(opened *closers) error {
+func (s *Server) openListeners(opened *closers) error {
 	activated, err := readActivationEnv(os.Getenv)
 	if err != nil {
 		return err

@@ -25,7 +25,7 @@ func TestHTTPSHasOnePortForBothTransports(t *testing.T) {
 		t.Fatalf("%v, %v", clear, secure)
 	}
 	for _, address := range secure {
-		e.https = address
+		e.httpsAddr = address
 		for _, c := range []*client{e.h2(), e.h3()} {
 			if resp, _ := c.get(t, "/"); resp.StatusCode != 200 {
 				t.Errorf("%s over %s: %s", address, c.name, resp.Status)

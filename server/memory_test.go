@@ -42,7 +42,7 @@ func TestLowMemory(t *testing.T) {
 	eventually(t, "the node is idle", func() bool { return e.gate.Inflight() == 0 })
 	e.SetMemoryHeadroom(held * 256 << 10)
 	for i := range int64(held + 10) {
-		c, err := net.Dial("tcp", e.http)
+		c, err := net.Dial("tcp", e.httpAddr)
 		if err != nil {
 			t.Fatal(err)
 		}

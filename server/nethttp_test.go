@@ -231,7 +231,7 @@ func TestResponsesMatchNetHTTP(t *testing.T) {
 		want := s.run(t, peer, reference.URL)
 		for _, c := range clients {
 			t.Run(s.name+" over "+c.name, func(t *testing.T) {
-				diff := cmp.Diff(want, s.run(t, c.Client, c.base))
+				diff := cmp.Diff(want, s.run(t, c.Client, c.baseURL))
 				if (diff == "") != (s.knownDifference == "") {
 					t.Errorf("meant to differ by %q, and does (-net/http +edge):\n%s", s.knownDifference, diff)
 				}

@@ -18,7 +18,7 @@ import (
 // queue.
 func (e *edge) queueClients(count int, wait time.Duration) (clients []net.Conn) {
 	for range count {
-		c, err := net.Dial("tcp", e.https)
+		c, err := net.Dial("tcp", e.httpsAddr)
 		if err != nil {
 			e.t.Fatal(err)
 		}
@@ -61,7 +61,7 @@ func TestOverloadRefusesQueuedAndQUICClients(t *testing.T) {
 	var queued net.Conn
 	e := start(t, setup{onListening: func(e *edge) {
 		e.keepOverloaded(t)
-		c, err := quic.DialAddr(t.Context(), e.https, e.clientTLSConfig("h3"), &quic.Config{HandshakeIdleTimeout: testTimeout})
+		c, err := quic.DialAddr(t.Context(), e.httpsAddr, e.clientTLSConfig("h3"), &quic.Config{HandshakeIdleTimeout: testTimeout})
 		if err == nil {
 			_ = c.CloseWithError(0, "")
 		}

@@ -71,15 +71,15 @@ func TestHostSpellings(t *testing.T) {
 
 // rawHTTP2 is a connection for frames that no client would send.
 type rawHTTP2 struct {
-	t      *testing.T
-	framer *http2.Framer
-	enc    *hpack.Encoder
-	block  bytes.Buffer
+	t           *testing.T
+	framer      *http2.Framer
+	enc         *hpack.Encoder
+	headerBlock bytes.Buffer
 }
 
 func (e *edge) rawHTTP2(t *testing.T, settings ...http2.Setting) *rawHTTP2 {
 	t.Helper()
-	conn, err := tls.Dial("tcp", e.https, e.clientTLSConfig("h2"))
+	conn, err := tls.Dial("tcp", e.httpsAddr, e.clientTLSConfig("h2"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -87,7 +87,7 @@ func (e *edge) rawHTTP2(t *testing.T, settings ...http2.Setting) *rawHTTP2 {
 	_ = conn.SetDeadline(time.Now().Add(testTimeout))
 	_, _ = io.WriteString(conn, http2.ClientPreface)
 	c := &rawHTTP2{t: t, framer: http2.NewFramer(conn, conn)}
-	c.enc = hpack.NewEncoder(&c.block)
+	c.enc = hpack.NewEncoder(&c.headerBlock)
 	c.framer.ReadMetaHeaders = hpack.NewDecoder(4096, nil)
 	_ = c.framer.WriteSettings(settings...)
 	return c
@@ -95,11 +95,11 @@ func (e *edge) rawHTTP2(t *testing.T, settings ...http2.Setting) *rawHTTP2 {
 
 // request sends a request without a body. fields alternates header names and values.
 func (c *rawHTTP2) request(stream uint32, fields ...string) {
-	c.block.Reset()
+	c.headerBlock.Reset()
 	for i := 0; i < len(fields); i += 2 {
 		_ = c.enc.WriteField(hpack.HeaderField{Name: fields[i], Value: fields[i+1]})
 	}
-	_ = c.framer.WriteHeaders(http2.HeadersFrameParam{StreamID: stream, BlockFragment: c.block.Bytes(), EndStream: true, EndHeaders: true})
+	_ = c.framer.WriteHeaders(http2.HeadersFrameParam{StreamID: stream, BlockFragment: c.headerBlock.Bytes(), EndStream: true, EndHeaders: true})
 }
 
 // read returns the next frame, and acknowledges it if it is a SETTINGS frame.
@@ -181,7 +181,7 @@ func TestHTTP3StreamsAreBounded(t *testing.T) {
 	e := start(t, setup{config: Config{Limits: Limits{Streams: 3}}})
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
-	conn, err := quic.DialAddr(ctx, e.https, e.clientTLSConfig("h3"), nil)
+	conn, err := quic.DialAddr(ctx, e.httpsAddr, e.clientTLSConfig("h3"), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -205,7 +205,7 @@ func TestNoEarlyData(t *testing.T) {
 	resumed := false
 	for range 2 {
 		tr := &http3.Transport{TLSClientConfig: config}
-		resp, err := tr.RoundTrip((&client{base: "https://" + e.https}).request(t, "GET", "/", nil))
+		resp, err := tr.RoundTrip((&client{baseURL: "https://" + e.httpsAddr}).request(t, "GET", "/", nil))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -220,7 +220,7 @@ func TestNoEarlyData(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	early := http3.ConfigureTLSConfig(config)
-	conn, err := quic.DialAddrEarly(ctx, e.https, early, &quic.Config{})
+	conn, err := quic.DialAddrEarly(ctx, e.httpsAddr, early, &quic.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -83,7 +83,7 @@ func (e *tcpEngine) readProxyHeader(c *conn, admission *gate.Admission) error {
 		return e.logRefusal(c, err)
 	}
 	if c.proxyHeader.Client.IsValid() && !e.admitClient(admission, c.proxyHeader.Client.Addr()) || !c.proxyHeader.Client.IsValid() && e.tls != nil && !admission.BeginHandshake(true) {
-		return errRefused
+		return errConnectionLimit
 	}
 	return nil
 }

@@ -33,9 +33,9 @@ var proxyV2Client = proxyV2Header("2111", "0010", "c0000207", "7f000001", "1f40"
 func requestWithProxyHeader(t *testing.T, e *edge, from, header string, secure bool) string {
 	t.Helper()
 	e.waitNoConnections() // earlier connections must release their slots
-	address := e.http
+	address := e.httpAddr
 	if secure {
-		address = e.https
+		address = e.httpsAddr
 	}
 	c := dialFrom(t, from, address)
 	defer c.Close()
@@ -95,7 +95,7 @@ func TestProxyProtocol(t *testing.T) {
 	// Connection limits apply to the client's address, not the proxy's.
 	e.waitNoConnections()
 	for n := range 3 {
-		c := dialFrom(t, "127.9.0.1", e.http)
+		c := dialFrom(t, "127.9.0.1", e.httpAddr)
 		_, _ = io.WriteString(c, v1)
 		if got := isServed(t, c); got != (n < 2) {
 			t.Errorf("connection %d of one client is served: %v", n, got)
@@ -104,7 +104,7 @@ func TestProxyProtocol(t *testing.T) {
 	if n := e.refusedCount(gate.TooManyFromAddress); n != 1 {
 		t.Errorf("%d refused", n)
 	}
-	c := dialFrom(t, "127.9.0.1", e.http)
+	c := dialFrom(t, "127.9.0.1", e.httpAddr)
 	_, _ = io.WriteString(c, strings.Replace(v1, "0.2.7", "0.2.8", 1))
 	if !isServed(t, c) {
 		t.Error("another client behind the same proxy is not served")
@@ -115,7 +115,7 @@ func TestProxyProtocol(t *testing.T) {
 func TestIncompletePreambleTimesOut(t *testing.T) {
 	e := start(t, setup{config: Config{H2C: true, ProxyProtocol: ProxyProtocol{Trust: []string{"127.9.0.0/16"}}, Limits: Limits{HeaderTimeout: 100 * time.Millisecond}}})
 	for from, begin := range map[string]string{"127.9.0.1": "PROXY TCP4", "127.9.0.2": proxyproto.SignatureV2, "127.0.0.1": "PRI * HTTP"} {
-		c := dialFrom(t, from, e.http)
+		c := dialFrom(t, from, e.httpAddr)
 		_, _ = io.WriteString(c, begin)
 		if _, err := c.Read(make([]byte, 1)); err == nil || strings.Contains(err.Error(), "timeout") {
 			t.Errorf("%q: %v, want it closed", begin, err)
@@ -134,8 +134,8 @@ func TestHTTP2WithPriorKnowledge(t *testing.T) {
 	defer tr.CloseIdleConnections()
 	for _, on := range []bool{true, false} {
 		e := start(t, setup{handler: handler, config: Config{HTTP: []string{"127.0.0.1:0"}, H2C: on}})
-		c := &client{base: "http://" + e.http, Client: plainClient(tr)}
-		resp, err := c.Get(c.base)
+		c := &client{baseURL: "http://" + e.httpAddr, Client: plainClient(tr)}
+		resp, err := c.Get(c.baseURL)
 		if on != (err == nil && resp.ProtoMajor == 2 && resp.StatusCode == 200) {
 			t.Errorf("h2c %v: %v, %v", on, resp, err)
 		}
@@ -150,7 +150,7 @@ func TestHTTP2WithPriorKnowledge(t *testing.T) {
 			}
 		}
 		// One byte at a time, and pipelined.
-		raw := dialFrom(t, "127.0.0.1", e.http)
+		raw := dialFrom(t, "127.0.0.1", e.httpAddr)
 		for _, b := range []byte("POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 1\r\n\r\nxGET / HTTP/1.1\r\nHost: a.test\r\nConnection: close\r\n\r\n") {
 			_, _ = raw.Write([]byte{b})
 		}

@@ -39,7 +39,7 @@ const (
 
 type quicEngine struct {
 	listener       *gate.Listener
-	key            string // configuration key, for errors
+	configKey      string // configuration key, for errors
 	socket         *quicSocket
 	transport      *quic.Transport
 	quicListener   *quic.EarlyListener
@@ -57,7 +57,7 @@ func (s *Server) newQUICEngine(d *gate.Listener, key string, udp *net.UDPConn, t
 	if err != nil {
 		return nil, err
 	}
-	e := &quicEngine{listener: d, key: key, socket: socket, h3: h3.New(d, s.stats.H3), acceptLoopDone: make(chan struct{})}
+	e := &quicEngine{listener: d, configKey: key, socket: socket, h3: h3.New(d, s.stats.H3), acceptLoopDone: make(chan struct{})}
 	e.transport = &quic.Transport{
 		Conn:                  socket, // has the methods that quic-go needs for batches, GSO and ECN
 		ConnectionIDGenerator: socket,
@@ -92,22 +92,22 @@ func (s *Server) newQUICEngine(d *gate.Listener, key string, udp *net.UDPConn, t
 // releaseHandshakeKey is the context key of the function that releases a connection's handshake slot.
 type releaseHandshakeKey struct{}
 
-var errRefused = errors.New("server: a connection or handshake limit is reached")
+var errConnectionLimit = errors.New("server: a connection or handshake limit is reached")
 
 // admitQUIC returns a ConnContext hook that counts a connection against the limits until its context
 // ends. An error from the hook refuses the connection (CONNECTION_REFUSED).
 func admitQUIC(connections *gate.Connections) func(context.Context, *quic.ClientInfo) (context.Context, error) {
 	return func(ctx context.Context, client *quic.ClientInfo) (context.Context, error) {
 		if !connections.AdmitQUICHandshake() {
-			return nil, errRefused
+			return nil, errConnectionLimit
 		}
 		admission, ok := connections.Admit()
 		if !ok {
-			return nil, errRefused
+			return nil, errConnectionLimit
 		}
 		if !admission.AdmitClient(udpAddr(client.RemoteAddr)) || !admission.BeginHandshake(client.AddrVerified) {
 			admission.Release()
-			return nil, errRefused
+			return nil, errConnectionLimit
 		}
 		dequeue := connections.QueueQUICHandshake()
 		context.AfterFunc(ctx, func() { dequeue(); admission.Release() })
@@ -130,7 +130,7 @@ func (e *quicEngine) serve() error {
 			return nil
 		}
 		if err != nil {
-			return fmt.Errorf("server: %s %s: QUIC: %w", e.key, e.listener.Address, err)
+			return fmt.Errorf("server: %s %s: QUIC: %w", e.configKey, e.listener.Address, err)
 		}
 		if accepted, ok := c.Context().Value(releaseHandshakeKey{}).(func()); ok {
 			accepted() // the costly part of the handshake is done
@@ -154,7 +154,7 @@ func (e *quicEngine) close() error {
 
 func (e *quicEngine) wrapCloseError(err error) error {
 	if err != nil && !errors.Is(err, net.ErrClosed) {
-		return fmt.Errorf("server: close %s %s: QUIC: %w", e.key, e.listener.Address, err)
+		return fmt.Errorf("server: close %s %s: QUIC: %w", e.configKey, e.listener.Address, err)
 	}
 	return nil
 }

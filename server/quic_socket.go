@@ -43,10 +43,10 @@ type quicSocket struct {
 	// Used only by ReadBatch.
 	predecessorTagMask uint16 // a bit for the tag of each older process that still runs
 	readsInbox         bool
-	buffer             [forwardedBytesMax]byte
+	forwardBuffer      [forwardedBytesMax]byte
 
-	mu       sync.Mutex
-	deadline time.Time // set by quic-go
+	mu           sync.Mutex
+	readDeadline time.Time // set by quic-go
 }
 
 func newQUICSocket(udp *net.UDPConn, sockets *listen.Sockets) (*quicSocket, error) {
@@ -98,11 +98,11 @@ func processTagOf(packet []byte) byte {
 func (s *quicSocket) ReadBatch(messages []ipv4.Message, flags int) (int, error) {
 	for {
 		if s.readsInbox {
-			n, err := s.inbox.Read(s.buffer[:])
+			n, err := s.inbox.Read(s.forwardBuffer[:])
 			if errors.Is(err, os.ErrDeadlineExceeded) {
 				return 0, os.ErrDeadlineExceeded
 			}
-			if err == nil && decodeForwarded(s.buffer[:n], &messages[0]) {
+			if err == nil && decodeForwarded(s.forwardBuffer[:n], &messages[0]) {
 				return 1, nil
 			}
 			s.readsInbox = err == nil // at EOF no newer process reads the socket
@@ -111,7 +111,7 @@ func (s *quicSocket) ReadBatch(messages []ipv4.Message, flags int) (int, error) 
 		n, err := s.batchConn.ReadBatch(messages, flags)
 		if err != nil && s.handedOver.CompareAndSwap(true, false) {
 			s.mu.Lock()
-			_ = s.UDPConn.SetReadDeadline(s.deadline) // the next read reports a closed socket
+			_ = s.UDPConn.SetReadDeadline(s.readDeadline) // the next read reports a closed socket
 			s.mu.Unlock()
 			s.closeOutboxes()
 			s.readsInbox, s.predecessorTagMask = true, 0
@@ -131,7 +131,7 @@ func (s *quicSocket) forward(m *ipv4.Message) {
 	if s.predecessorTagMask&(1<<tag) == 0 {
 		return
 	}
-	err := unix.Send(int(s.outboxes[tag].Fd()), encodeForwarded(s.buffer[:0], m), unix.MSG_NOSIGNAL)
+	err := unix.Send(int(s.outboxes[tag].Fd()), encodeForwarded(s.forwardBuffer[:0], m), unix.MSG_NOSIGNAL)
 	if errors.Is(err, unix.EPIPE) {
 		s.predecessorTagMask &^= 1 << tag // it has exited, so the client gets a stateless reset
 		return
@@ -174,7 +174,7 @@ func (s *quicSocket) handOver() {
 func (s *quicSocket) SetReadDeadline(t time.Time) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.deadline = t
+	s.readDeadline = t
 	return errors.Join(s.inbox.SetReadDeadline(t), s.UDPConn.SetReadDeadline(t))
 }
 

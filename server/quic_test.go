@@ -41,7 +41,7 @@ func TestBurstOfQUICHandshakesIsNotRefused(t *testing.T) {
 	defer socket.Close()
 	transport := &quic.Transport{Conn: socket}
 	defer transport.Close()
-	address, err := net.ResolveUDPAddr("udp", e.https)
+	address, err := net.ResolveUDPAddr("udp", e.httpsAddr)
 	if err != nil {
 		t.Fatal(err)
 	}

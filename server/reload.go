@@ -72,7 +72,7 @@ func (s *Server) reloadChangedCertificates() {
 	pairs := append([]keyPair(nil), current.certificates.pairs...)
 	changed := false
 	for i, p := range pairs {
-		if !p.detector.ChangedAndStable() {
+		if !p.changeDetector.ChangedAndStable() {
 			continue
 		}
 		loaded, err := loadKeyPairFiles(p.files, p)
@@ -96,7 +96,7 @@ func (s *Server) replacePairs(current *liveConfig, pairs []keyPair) {
 		// No certificate covers the name in tls.unknown any more, so keep the previous fallback.
 		s.log.Error("cannot apply the changed certificates", "error", err)
 		set, _ = newCertificates(pairs, unknownSNIRefuse)
-		set.fallback = current.certificates.fallback
+		set.fallbackCert = current.certificates.fallbackCert
 	}
 	next := *current
 	next.certificates = set

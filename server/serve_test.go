@@ -24,7 +24,7 @@ func TestServesEveryProtocol(t *testing.T) {
 			t.Errorf("status %d, fields %v, body %q", resp.StatusCode, resp.Header, body)
 		}
 		got := <-seen
-		scheme, address, _ := strings.Cut(c.base, "://")
+		scheme, address, _ := strings.Cut(c.baseURL, "://")
 		if got.Proto != c.proto || got.Scheme != scheme || got.Host != address || got.Target != "/a/b?c=d" || got.Listener != address {
 			t.Errorf("the handler was told %+v", got)
 		}

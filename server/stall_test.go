@@ -45,7 +45,7 @@ func TestStalledDownloadsAreAborted(t *testing.T) {
 		}
 	}})
 	e.forEachProtocol(t, func(t *testing.T, c *client) {
-		resp, err := c.Get(c.base + "/")
+		resp, err := c.Get(c.baseURL + "/")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -83,7 +83,7 @@ func TestSlowClientsAreServed(t *testing.T) {
 
 // readSlowly reads a response of size bytes, one block per interval.
 func (c *client) readSlowly(size int, every time.Duration) error {
-	resp, err := c.Get(c.base + "/")
+	resp, err := c.Get(c.baseURL + "/")
 	if err != nil {
 		return err
 	}
@@ -257,7 +257,7 @@ func TestUnreadBodiesAreSkipped(t *testing.T) {
 	} {
 		const next = "GET /next HTTP/1.1\r\nHost: a.test\r\n\r\n"
 		responses := e.sendRaw(t, first+next, 2) // pipelined
-		c, err := net.Dial("tcp", e.http)
+		c, err := net.Dial("tcp", e.httpAddr)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -301,7 +301,7 @@ func TestUnreadUploadsDoNotHoldTheConnection(t *testing.T) {
 		"TRACE / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 100\r\n\r\nsome",
 		"POST / HTTP/1.1\r\nHost: a..test\r\nContent-Length: 100\r\n\r\nsome",
 	} {
-		c, err := net.Dial("tcp", e.http)
+		c, err := net.Dial("tcp", e.httpAddr)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -328,9 +328,9 @@ func TestEarlyResponsesReachUploadingClients(t *testing.T) {
 			}
 		})
 		for _, secure := range []bool{false, true} {
-			address := e.http
+			address := e.httpAddr
 			if secure {
-				address = e.https
+				address = e.httpsAddr
 			}
 			c := dialFrom(t, "127.0.0.1", address)
 			if secure {
@@ -362,7 +362,7 @@ func requireTimeoutError(err error) error {
 func TestIncompleteHeadersTimeOut(t *testing.T) {
 	e := start(t, setup{config: Config{Limits: Limits{HeaderTimeout: 200 * time.Millisecond}}})
 	for _, begun := range []string{"", "GET / HTTP/1.1\r\nHost: a.test\r\nX-Slow"} {
-		c, err := net.Dial("tcp", e.http)
+		c, err := net.Dial("tcp", e.httpAddr)
 		if err != nil {
 			t.Fatal(err)
 		}

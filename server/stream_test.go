@@ -42,7 +42,7 @@ func TestAbortedResponsesAreVisibleToClients(t *testing.T) {
 	}})
 	for _, path := range []string{"/abort", "/abort-in-body", "/panic-in-body", "/short", "/short-and-flushed"} {
 		e.forEachProtocol(t, func(t *testing.T, c *client) {
-			resp, err := c.Get(c.base + path)
+			resp, err := c.Get(c.baseURL + path)
 			if err != nil {
 				return // failing before the header is also visible
 			}
@@ -67,7 +67,7 @@ func TestAbortWithoutFramingIsVisible(t *testing.T) {
 		_ = http.NewResponseController(w).Flush()
 		panic(http.ErrAbortHandler)
 	}})
-	c, err := net.Dial("tcp", e.http)
+	c, err := net.Dial("tcp", e.httpAddr)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -173,7 +173,7 @@ func TestFlushedWritesArriveImmediately(t *testing.T) {
 		}
 	}})
 	e.forEachProtocol(t, func(t *testing.T, c *client) {
-		resp, err := c.Get(c.base + "/")
+		resp, err := c.Get(c.baseURL + "/")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -255,7 +255,7 @@ func TestHijack(t *testing.T) {
 		line, _ := rw.ReadString('\n')
 		_, _ = io.WriteString(conn, line)
 	}})
-	c, err := net.Dial("tcp", e.http)
+	c, err := net.Dial("tcp", e.httpAddr)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -32,16 +32,18 @@ type streamHandover struct {
 	serve     func(socket net.Conn, read []byte) // nil until it is claimed
 }
 
-func (c *conn) isClaimedByStream() bool { return c.handover != nil && c.handover.serve != nil }
+func (c *conn) isClaimedByStream() bool {
+	return c.streamHandover != nil && c.streamHandover.serve != nil
+}
 
 // offerToStreams lets a stream claim the connection, and reports whether one did.
 func (s *Server) offerToStreams(hello *tls.ClientHelloInfo) bool {
 	c, ok := hello.Conn.(*conn)
-	if !ok || c.handover == nil {
+	if !ok || c.streamHandover == nil {
 		return false
 	}
-	if c.handover.serve = s.streams.HandlerForHello(hello); !c.isClaimedByStream() {
-		c.handover = nil
+	if c.streamHandover.serve = s.streams.HandlerForHello(hello); !c.isClaimedByStream() {
+		c.streamHandover = nil
 	}
 	return c.isClaimedByStream()
 }
@@ -49,7 +51,7 @@ func (s *Server) offerToStreams(hello *tls.ClientHelloInfo) bool {
 // serveStream passes the connection to the stream that claimed it.
 func (c *conn) serveStream() {
 	setStallTimeout(c.Conn, 0) // streams have their own timeouts
-	c.handover.serve(c.Conn, append(c.handover.bytesRead, c.TakePeeked()...))
+	c.streamHandover.serve(c.Conn, append(c.streamHandover.bytesRead, c.TakePeeked()...))
 }
 
 // StreamTLS returns a new configuration with the server's certificates and ticket keys.

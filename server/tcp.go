@@ -31,7 +31,7 @@ const acceptBackoffMax = time.Second
 
 type tcpEngine struct {
 	listener       *gate.Listener
-	key            string // configuration key, for errors
+	configKey      string // configuration key, for errors
 	socket         net.Listener
 	liveConfig     *atomic.Pointer[liveConfig]
 	lastRefusalLog atomic.Int64 // in Unix seconds
@@ -48,7 +48,7 @@ type tcpEngine struct {
 }
 
 func (s *Server) newTCPEngine(d *gate.Listener, key string, ln net.Listener, tlsConfig *tls.Config) *tcpEngine {
-	return &tcpEngine{listener: d, liveConfig: &s.liveConfig, key: key, socket: ln, tls: tlsConfig, tlsStats: s.stats.TLS, streams: s.streams,
+	return &tcpEngine{listener: d, liveConfig: &s.liveConfig, configKey: key, socket: ln, tls: tlsConfig, tlsStats: s.stats.TLS, streams: s.streams,
 		h1: h1.New(d, s.stats.H1), h2: h2.New(d, s.stats.H2),
 		closing: make(chan struct{}), acceptLoopDone: make(chan struct{})}
 }
@@ -67,7 +67,7 @@ func (e *tcpEngine) serve() error {
 			return nil
 		case !errors.Is(err, unix.EMFILE) && !errors.Is(err, unix.ENFILE) && !errors.Is(err, unix.ENOBUFS) &&
 			!errors.Is(err, unix.ENOMEM) && !errors.Is(err, unix.ECONNABORTED):
-			return fmt.Errorf("server: %s %s: %w", e.key, e.listener.Address, err)
+			return fmt.Errorf("server: %s %s: %w", e.configKey, e.listener.Address, err)
 		}
 		e.listener.Stats().AcceptFailures.Add(1)
 		if pause = min(max(2*pause, 5*time.Millisecond), acceptBackoffMax); pause == acceptBackoffMax {
@@ -194,7 +194,7 @@ func (e *tcpEngine) handshake(c *conn, admission *gate.Admission) (secure *tls.C
 	}
 	if e.tls != nil {
 		if e.streams != nil && e.streams.HasNames() {
-			c.handover = new(streamHandover)
+			c.streamHandover = new(streamHandover)
 		}
 		secure = tls.Server(c, e.tls)
 		if secure.Handshake() != nil && !c.isClaimedByStream() {
@@ -257,7 +257,7 @@ func (e *tcpEngine) stop() error {
 	err := e.socket.Close()
 	<-e.acceptLoopDone
 	if err != nil && !errors.Is(err, net.ErrClosed) {
-		return fmt.Errorf("server: close %s %s: %w", e.key, e.listener.Address, err)
+		return fmt.Errorf("server: close %s %s: %w", e.configKey, e.listener.Address, err)
 	}
 	return nil
 }
@@ -275,7 +275,7 @@ type conn struct {
 	peeked         []byte            // peeked bytes that Read has not returned yet
 	setupFailed    bool              // the connection failed before it was served
 	cork           cork
-	handover       *streamHandover // nil unless it may belong to a stream
+	streamHandover *streamHandover // nil unless it may belong to a stream
 }
 
 // Drain implements gate.Conn until the protocol is known. A stopping node does not wait for handshakes.
@@ -315,8 +315,8 @@ func (c *conn) Read(p []byte) (n int, err error) {
 	} else {
 		n, err = c.Conn.Read(p)
 	}
-	if c.handover != nil {
-		c.handover.bytesRead = append(c.handover.bytesRead, p[:n]...)
+	if c.streamHandover != nil {
+		c.streamHandover.bytesRead = append(c.streamHandover.bytesRead, p[:n]...)
 	}
 	return n, err
 }

@@ -27,7 +27,7 @@ func TestPostQuantumKeyExchange(t *testing.T) {
 	} {
 		config := e.clientTLSConfig("h2")
 		config.CurvePreferences = test.offered
-		c, err := tls.Dial("tcp", e.https, config)
+		c, err := tls.Dial("tcp", e.httpsAddr, config)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -38,7 +38,7 @@ func TestPostQuantumKeyExchange(t *testing.T) {
 
 		config = e.clientTLSConfig("h3")
 		config.CurvePreferences = test.offered
-		q, err := quic.DialAddr(t.Context(), e.https, config, nil)
+		q, err := quic.DialAddr(t.Context(), e.httpsAddr, config, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -55,7 +55,7 @@ func TestInsecureSuitesAreRefused(t *testing.T) {
 	e := start(t, setup{config: config})
 	for _, suite := range tls.InsecureCipherSuites() {
 		client := &tls.Config{ServerName: "a.test", InsecureSkipVerify: true, MaxVersion: tls.VersionTLS12, CipherSuites: []uint16{suite.ID}}
-		if c, err := tls.Dial("tcp", e.https, client); err == nil {
+		if c, err := tls.Dial("tcp", e.httpsAddr, client); err == nil {
 			_ = c.Close()
 			t.Errorf("%s was agreed on", suite.Name)
 		}
@@ -95,7 +95,7 @@ func resumesSession(t *testing.T, e *edge, overQUIC bool, between func()) bool {
 		defer cancel()
 		if overQUIC {
 			config.NextProtos = []string{"h3"}
-			c, err := quic.DialAddr(ctx, e.https, config, nil)
+			c, err := quic.DialAddr(ctx, e.httpsAddr, config, nil)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -108,7 +108,7 @@ func resumesSession(t *testing.T, e *edge, overQUIC bool, between func()) bool {
 			}
 			return c.ConnectionState().TLS.DidResume
 		}
-		c, err := (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", e.https)
+		c, err := (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", e.httpsAddr)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -183,7 +183,7 @@ func TestTicketsWithOpenSSL(t *testing.T) {
 	e := start(t, setup{})
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
-	out, err := exec.CommandContext(ctx, program, "s_client", "-connect", e.https, "-servername", "edge.test", "-tls1_2", "-reconnect").CombinedOutput()
+	out, err := exec.CommandContext(ctx, program, "s_client", "-connect", e.httpsAddr, "-servername", "edge.test", "-tls1_2", "-reconnect").CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}

@@ -121,7 +121,7 @@ func TestCertificatesAreChosenByName(t *testing.T) {
 			client = test.client.Clone()
 		}
 		client.ServerName = test.name
-		if got := servedCommonName(t, e.https, client); got != test.want {
+		if got := servedCommonName(t, e.httpsAddr, client); got != test.want {
 			t.Errorf("%q was shown %q, want %q", test.name, got, test.want)
 		}
 	}
@@ -132,14 +132,14 @@ func TestCertificatesAreChosenByName(t *testing.T) {
 	if err := e.Apply(config); err != nil {
 		t.Fatal(err)
 	}
-	if got := servedCommonName(t, e.https, &tls.Config{ServerName: "first.test"}); got != "renewed" {
+	if got := servedCommonName(t, e.httpsAddr, &tls.Config{ServerName: "first.test"}); got != "renewed" {
 		t.Errorf("after Apply the client was shown %q", got)
 	}
 	config.TLS.Certificates = []Certificate{{Cert: "missing.pem", Key: "missing.key"}}
 	if err := e.Apply(config); err == nil || !strings.Contains(err.Error(), "tls.certificates[0]") {
 		t.Errorf("Apply with a missing file: %v", err)
 	}
-	if got := servedCommonName(t, e.https, &tls.Config{ServerName: "first.test"}); got != "renewed" {
+	if got := servedCommonName(t, e.httpsAddr, &tls.Config{ServerName: "first.test"}); got != "renewed" {
 		t.Errorf("after a failed Apply the client was shown %q", got)
 	}
 }
@@ -148,7 +148,7 @@ func TestTLSVersionsAndALPN(t *testing.T) {
 	e := start(t, setup{})
 	old := e.clientTLSConfig("h2")
 	old.MinVersion, old.MaxVersion = tls.VersionTLS10, tls.VersionTLS11
-	if c, err := tls.Dial("tcp", e.https, old); err == nil {
+	if c, err := tls.Dial("tcp", e.httpsAddr, old); err == nil {
 		_ = c.Close()
 		t.Error("TLS 1.1 was accepted")
 	}
@@ -163,7 +163,7 @@ func TestTLSVersionsAndALPN(t *testing.T) {
 	} {
 		config := e.clientTLSConfig(test.offered...)
 		config.MaxVersion = test.version
-		c, err := tls.Dial("tcp", e.https, config)
+		c, err := tls.Dial("tcp", e.httpsAddr, config)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -217,7 +217,7 @@ func TestDevelopmentCertificate(t *testing.T) {
 	if err != nil || made || !again.Leaf.Equal(first.Leaf) {
 		t.Errorf("made anew at the next start: %v, %v", made, err)
 	}
-	renewed, made, err := developmentCertificate(dir, nil, now.Add(developmentCertLifetime-renewBefore+time.Minute))
+	renewed, made, err := developmentCertificate(dir, nil, now.Add(developmentCertLifetime-developmentRenewalMargin+time.Minute))
 	if err != nil || !made || renewed.Leaf.Equal(first.Leaf) {
 		t.Errorf("not renewed near its end: %v, %v", made, err)
 	}

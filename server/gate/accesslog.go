@@ -31,11 +31,11 @@ type accessLog struct {
 	stats  *Stats
 	log    *slog.Logger
 
-	mu          sync.Mutex
-	pending     []byte // complete lines, not yet written
-	spareBuffer []byte // swapped with pending on each flush
-	wake        chan struct{}
-	reopenCh    chan struct{} // asks the writer to reopen the file
+	mu           sync.Mutex
+	pendingLines []byte // complete lines, not yet written
+	spareBuffer  []byte // swapped with pending on each flush
+	wake         chan struct{}
+	reopenCh     chan struct{} // asks the writer to reopen the file
 }
 
 func newAccessLog(config AccessLog, stats *Stats, log *slog.Logger) (*accessLog, error) {
@@ -76,13 +76,13 @@ func (l *accessLog) write(x *Exchange, took time.Duration) {
 	}
 	x.logLine = l.format(x.logLine[:0], &x.logRecord)
 	l.mu.Lock()
-	if len(l.pending)+len(x.logLine) > logBufferBytes {
+	if len(l.pendingLines)+len(x.logLine) > logBufferBytes {
 		l.mu.Unlock()
 		l.stats.LogDropped.Add(1)
 		return
 	}
-	l.pending = append(l.pending, x.logLine...)
-	half := len(l.pending) > logBufferBytes/2
+	l.pendingLines = append(l.pendingLines, x.logLine...)
+	half := len(l.pendingLines) > logBufferBytes/2
 	l.mu.Unlock()
 	if half {
 		select {
@@ -144,8 +144,8 @@ func (l *accessLog) loop(ctx context.Context) {
 // flush writes the pending lines. Of consecutive failures, only the first is logged.
 func (l *accessLog) flush(failing *bool) {
 	l.mu.Lock()
-	lines := l.pending
-	l.pending, l.spareBuffer = l.spareBuffer[:0], nil
+	lines := l.pendingLines
+	l.pendingLines, l.spareBuffer = l.spareBuffer[:0], nil
 	l.mu.Unlock()
 	if len(lines) > 0 {
 		n, err := l.file.Write(lines)

@@ -23,13 +23,13 @@ func logRecords() []record {
 	client := netip.MustParseAddrPort("192.0.2.7:4711")
 	return []record{{
 		time: at, client: client, method: "GET", scheme: "https", host: "www.example.com", target: "/a?b=c", version: "HTTP/2.0",
-		status: 200, bytes: 1234, duration: 1234567 * time.Nanosecond, firstByte: 200 * time.Microsecond,
+		status: 200, bytes: 1234, duration: 1234567 * time.Nanosecond, timeToFirstByte: 200 * time.Microsecond,
 		outcome: &message.Outcome{Hit: true, HasTTL: true, TTL: 59, Tier: "memory"},
-		route:   "www.example.com", pattern: "/*", userAgent: "Mozilla/5.0", referer: "https://example.com/",
+		route:   "www.example.com", routePattern: "/*", userAgent: "Mozilla/5.0", referer: "https://example.com/",
 	}, {
 		time: at, client: client, method: "GET", scheme: "http", host: "a.test", target: "/", version: "HTTP/1.1",
 		status: 502, duration: time.Minute, outcome: &message.Outcome{Fwd: message.FwdStale, FwdStatus: 503, Stored: true, Collapsed: true, HasTTL: true, TTL: -3, Detail: "late"},
-		route: "a.test", pattern: "/x", aborted: true,
+		route: "a.test", routePattern: "/x", aborted: true,
 	}, { // client input must not inject line breaks or terminal escapes
 		time: at, client: netip.MustParseAddrPort("[2001:db8::1]:1"), method: "G\"ET", scheme: "http", host: "a\nb", target: "/\"\\\r\n\x00\x1b[31m\x7f\xff\u2028\u009bä",
 		version: "HTTP/1.0", status: 400, outcome: &message.Outcome{}, userAgent: "\" - - [forged]\n", referer: "\\",
@@ -104,7 +104,7 @@ func BenchmarkAccessLog(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		l.write(x, r.duration)
-		l.pending = l.pending[:0]
+		l.pendingLines = l.pendingLines[:0]
 	}
 	_ = l.file.Close()
 }
@@ -133,10 +133,10 @@ func TestOnlyTheJSONLogLooksUpTheCountry(t *testing.T) {
 		hooks := Hooks{Node: "fra-1", LogCountry: func(netip.Addr) string { lookups++; return "DE" }}
 		x := &Exchange{listener: &Listener{Gate: &Gate{hooks: hooks}}}
 		l.write(x, 0)
-		if lookups != want || strings.Count(string(l.pending), `"country":"DE","node":"fra-1"`) != want {
-			t.Errorf("%s: %d lookups for %s", format, lookups, l.pending)
+		if lookups != want || strings.Count(string(l.pendingLines), `"country":"DE","node":"fra-1"`) != want {
+			t.Errorf("%s: %d lookups for %s", format, lookups, l.pendingLines)
 		}
-		if n := testing.AllocsPerRun(10, func() { l.pending = l.pending[:0]; l.write(x, 0) }); n != 0 {
+		if n := testing.AllocsPerRun(10, func() { l.pendingLines = l.pendingLines[:0]; l.write(x, 0) }); n != 0 {
 			t.Errorf("%s: %v allocations", format, n)
 		}
 	}

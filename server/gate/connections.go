@@ -31,8 +31,8 @@ type Connections struct {
 	gate                 *Gate
 	prefixHandshakeRates *access.Buckets // handshake rate limit per network
 
-	backlog  backlog
-	quicLoad quicLoad
+	handshakeBacklog backlog
+	quicLoad         quicLoad
 
 	draining         atomic.Bool // set with mu held
 	stopping         atomic.Bool // likewise
@@ -43,7 +43,7 @@ type Connections struct {
 	conns             map[Conn]message.Proto
 	aborted           bool
 	openCount         int
-	handshakes        int
+	activeHandshakes  int
 	connsByAddress    map[netip.Addr]int
 	countsByNetwork   map[netip.Prefix]networkCounts
 	handshakeBucket   time.Time // token bucket for limits.handshake_rate; see takeToken
@@ -152,21 +152,21 @@ type Admission struct {
 func (r *Connections) Admit() (*Admission, bool) {
 	limits := r.gate.Limits()
 	r.mu.Lock()
-	full, lowMemory := r.openCount >= limits.Connections, int64(r.openCount) >= r.gate.memory.connections.Load()
+	full, lowMemory := r.openCount >= limits.Connections, int64(r.openCount) >= r.gate.memoryLimits.connections.Load()
 	if !full && !lowMemory {
 		r.openCount++
 	}
 	r.mu.Unlock()
 	switch {
 	case full:
-		return nil, r.refuse(TooManyConnections)
+		return nil, r.countRefusal(TooManyConnections)
 	case lowMemory:
-		return nil, r.refuse(LowMemory)
+		return nil, r.countRefusal(LowMemory)
 	}
 	return &Admission{connections: r}, true
 }
 
-func (r *Connections) refuse(reason Refusal) bool {
+func (r *Connections) countRefusal(reason Refusal) bool {
 	r.gate.stats.ConnectionsRefused[reason].Add(1)
 	return false
 }
@@ -191,9 +191,9 @@ func (a *Admission) AdmitClient(client netip.Addr) bool {
 	r.mu.Unlock()
 	switch {
 	case addressFull:
-		return r.refuse(TooManyFromAddress)
+		return r.countRefusal(TooManyFromAddress)
 	case prefixFull:
-		return r.refuse(TooManyFromPrefix)
+		return r.countRefusal(TooManyFromPrefix)
 	}
 	return true
 }
@@ -214,15 +214,15 @@ func (a *Admission) BeginHandshake(validated bool) bool {
 	r, limits, now := a.connections, a.connections.gate.Limits(), time.Now()
 	if rate := limits.HandshakeRatePerPrefix; validated && a.network.IsValid() &&
 		r.prefixHandshakeRates.Take(0, a.network, time.Second/time.Duration(rate), rate) > 0 {
-		return r.refuse(TooManyHandshakesPerSecondFromPrefix)
+		return r.countRefusal(TooManyHandshakesPerSecondFromPrefix)
 	}
 	r.mu.Lock()
 	counts := r.countsByNetwork[a.network]
 	share := max(limits.Handshakes/handshakesPerPrefixDivisor, 1)
-	tooMany := r.handshakes >= limits.Handshakes || a.network.IsValid() && counts.handshakes >= share
+	tooMany := r.activeHandshakes >= limits.Handshakes || a.network.IsValid() && counts.handshakes >= share
 	tooFast := !tooMany && !takeToken(&r.handshakeBucket, now, limits.HandshakeRate)
 	if !tooMany && !tooFast {
-		r.handshakes++
+		r.activeHandshakes++
 		a.handshaking = true
 		if a.network.IsValid() {
 			counts.handshakes++
@@ -232,9 +232,9 @@ func (a *Admission) BeginHandshake(validated bool) bool {
 	r.mu.Unlock()
 	switch {
 	case tooMany:
-		return r.refuse(TooManyHandshakes)
+		return r.countRefusal(TooManyHandshakes)
 	case tooFast:
-		return r.refuse(TooManyHandshakesPerSecond)
+		return r.countRefusal(TooManyHandshakesPerSecond)
 	}
 	r.gate.stats.HandshakesBusy.Add(1)
 	return true
@@ -269,7 +269,7 @@ func (a *Admission) endHandshake() {
 		return
 	}
 	a.handshaking = false
-	a.connections.handshakes--
+	a.connections.activeHandshakes--
 	if counts, ok := a.connections.countsByNetwork[a.network]; ok {
 		counts.handshakes--
 		a.connections.countsByNetwork[a.network] = counts
@@ -310,6 +310,6 @@ func (r *Connections) NeedsAddressValidation(client netip.Addr) bool {
 	defer r.mu.Unlock()
 	counts := r.countsByNetwork[networkOf(client, limits)]
 	return 2*r.openCount >= limits.Connections || 2*r.connsByAddress[client] >= limits.ConnectionsPerAddress ||
-		2*counts.open >= limits.ConnectionsPerPrefix || 2*r.handshakes >= limits.Handshakes ||
+		2*counts.open >= limits.ConnectionsPerPrefix || 2*r.activeHandshakes >= limits.Handshakes ||
 		2*counts.handshakes >= limits.Handshakes/handshakesPerPrefixDivisor || !takeToken(&r.unvalidatedBucket, time.Now(), max(limits.HandshakeRate/2, 1))
 }

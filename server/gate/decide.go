@@ -164,7 +164,7 @@ func (x *Exchange) resolveTarget() problem {
 // true, Reply holds the response.
 func (x *Exchange) routeAndCheck() (v access.Verdict, decided bool) {
 	g, req := x.listener.Gate, &x.Request
-	matched, err := x.match()
+	matched, err := x.matchRoute()
 	switch {
 	case x.TLS != nil && g.hooks.IsStream != nil && g.hooks.IsStream(req.Host): // RFC 9113 9.1.1
 		x.Refuse(http.StatusMisdirectedRequest, "this host needs its own connection")
@@ -215,7 +215,7 @@ func (x *Exchange) routeAndCheck() (v access.Verdict, decided bool) {
 }
 
 // match returns the route for the request's host and target, before rules.
-func (x *Exchange) match() (*route.Route, error) {
+func (x *Exchange) matchRoute() (*route.Route, error) {
 	hooks, req := &x.listener.hooks, &x.Request
 	matched, err := hooks.Match(req.Host, req.Target)
 	if err != nil && hooks.AddressPurge != nil && errors.Is(err, route.ErrNoHost) {

@@ -44,41 +44,41 @@ func (f *Forwarded) Validate(report func(path, problem string)) {
 
 // trustedProxies is a compiled Forwarded.
 type trustedProxies struct {
-	trust route.Addresses
-	unix  bool
-	field string // in lower case
+	addresses  route.Addresses
+	trustUnix  bool
+	headerName string // in lower case
 }
 
 // SetForwarded applies f, which must be valid, to subsequent requests.
 func (g *Gate) SetForwarded(f Forwarded) {
 	if len(f.Trust) == 0 {
-		g.proxies.Store(nil)
+		g.trustedProxies.Store(nil)
 		return
 	}
-	p := &trustedProxies{field: strings.ToLower(f.Field)}
-	if p.field == "" {
-		p.field = "x-forwarded-for"
+	p := &trustedProxies{headerName: strings.ToLower(f.Field)}
+	if p.headerName == "" {
+		p.headerName = "x-forwarded-for"
 	}
 	networks := []string{}
 	for _, entry := range f.Trust {
 		if entry == trustUnix {
-			p.unix = true
+			p.trustUnix = true
 		} else {
 			networks = append(networks, entry)
 		}
 	}
-	p.trust = route.NewAddresses(networks)
-	g.proxies.Store(p)
+	p.addresses = route.NewAddresses(networks)
+	g.trustedProxies.Store(p)
 }
 
 func (p *trustedProxies) trusts(client netip.Addr) bool {
-	return client.IsValid() && p.trust.Contains(client) || !client.IsValid() && p.unix
+	return client.IsValid() && p.addresses.Contains(client) || !client.IsValid() && p.trustUnix
 }
 
 // resolveClient sets the client's address and scheme from the headers of a trusted proxy.
 func (x *Exchange) resolveClient() {
 	req := &x.Request
-	p := x.listener.proxies.Load()
+	p := x.listener.trustedProxies.Load()
 	if p == nil || !p.trusts(req.Client.Addr()) {
 		// Behind an untrusted proxy, Client is the proxy's address and may not be the sender of a
 		// purge.
@@ -102,7 +102,7 @@ func (x *Exchange) resolveClient() {
 func (p *trustedProxies) findClient(fields []message.Field) (client netip.Addr, scheme string, more, found bool) {
 	trusted := 0
 	for i := len(fields) - 1; i >= 0; i-- {
-		if fields[i].Name != p.field {
+		if fields[i].Name != p.headerName {
 			continue
 		}
 		for rest := fields[i].Value; rest != ""; {
@@ -119,7 +119,7 @@ func (p *trustedProxies) findClient(fields []message.Field) (client netip.Addr, 
 				return client, p.findScheme(fields, scheme, trusted), true, true
 			}
 			proto := ""
-			if p.field == "forwarded" {
+			if p.headerName == "forwarded" {
 				last, proto = forwardedElement(last)
 			}
 			scheme = cmp.Or(proto, scheme) // a proxy may hide the address (RFC 7239 6)
@@ -140,7 +140,7 @@ func (p *trustedProxies) findClient(fields []message.Field) (client netip.Addr, 
 // X-Forwarded-Proto. If that is a list, it skips one entry from the end for each trusted address, to
 // reach the entry of the proxy that the client connected to.
 func (p *trustedProxies) findScheme(fields []message.Field, forwardedProto string, trusted int) string {
-	if p.field == "forwarded" {
+	if p.headerName == "forwarded" {
 		return forwardedProto
 	}
 	for i := range fields {

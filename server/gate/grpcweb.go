@@ -19,7 +19,7 @@ const preflightMaxAge = "7200"
 // grpcWebCall holds the state for translating one gRPC-Web call.
 type grpcWebCall struct {
 	base64Request, base64Response bool            // whether the request and the response use base64
-	cors                          []message.Field // nil if the page's origin is not allowed
+	corsHeaders                   []message.Field // nil if the page's origin is not allowed
 }
 
 // beginGRPCWeb converts a gRPC-Web call to a native one, or responds to its CORS preflight. It runs
@@ -36,7 +36,7 @@ func (x *Exchange) beginGRPCWeb() (responded bool) {
 	}
 	accept, _ := req.Field("accept")
 	_, acceptsText := relay.FromWebType(accept)
-	x.grpcWeb = &grpcWebCall{base64Request: text, base64Response: text || acceptsText, cors: corsFields(req)}
+	x.grpcWeb = &grpcWebCall{base64Request: text, base64Response: text || acceptsText, corsHeaders: corsFields(req)}
 	req.Fields = slices.DeleteFunc(req.Fields, func(f message.Field) bool {
 		return f.Name == "content-type" || f.Name == "accept-encoding" // a trailer frame cannot follow a compressed body
 	})
@@ -90,8 +90,8 @@ func (c *grpcWebCall) translateHeader(fields []message.Field) (out []message.Fie
 			out, names = append(out, f), append(names, f.Name)
 		}
 	}
-	if c.cors != nil { // any field may be metadata, and "*" does not work with credentials
-		out = append(append(out, c.cors...), message.Field{Name: "access-control-expose-headers", Value: strings.Join(slices.Compact(names), ", ")})
+	if c.corsHeaders != nil { // any field may be metadata, and "*" does not work with credentials
+		out = append(append(out, c.corsHeaders...), message.Field{Name: "access-control-expose-headers", Value: strings.Join(slices.Compact(names), ", ")})
 	}
 	return out, grpc
 }

@@ -29,7 +29,7 @@ type longLivedExchange struct {
 	kind        relay.Kind
 	user        pool.User
 	notifyDrain context.CancelFunc
-	timer       *time.Timer // calls notifyDrain; guarded by longLivedSet.mu
+	drainTimer  *time.Timer // calls notifyDrain; guarded by longLivedSet.mu
 }
 
 // BeginLasting implements message.Server.
@@ -129,14 +129,14 @@ func (set *longLivedSet) scheduleDrain(l *longLivedExchange, delay time.Duration
 	l.cancelDrainTimer()
 	switch {
 	case l.kind != relay.GRPC && l.kind != relay.Tunnel: // a tunnel cannot be ended cleanly
-		l.timer = time.AfterFunc(delay, l.notifyDrain)
+		l.drainTimer = time.AfterFunc(delay, l.notifyDrain)
 	case !set.endCallsAt.IsZero():
-		l.timer = time.AfterFunc(time.Until(set.endCallsAt), l.notifyDrain)
+		l.drainTimer = time.AfterFunc(time.Until(set.endCallsAt), l.notifyDrain)
 	}
 }
 
 func (l *longLivedExchange) cancelDrainTimer() {
-	if l.timer != nil {
-		l.timer.Stop()
+	if l.drainTimer != nil {
+		l.drainTimer.Stop()
 	}
 }

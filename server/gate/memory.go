@@ -43,11 +43,11 @@ func (g *Gate) SetMemoryHeadroom(headroom int64) {
 		}
 		return max(open+headroom/each, minAdmittedCount)
 	}
-	g.memory.connections.Store(fit(int64(g.Connections.OpenCount()), headroom+connectionHeadroomBytes, assumedConnectionBytes))
-	g.memory.requests.Store(fit(g.Inflight(), headroom, assumedRequestBytes))
+	g.memoryLimits.connections.Store(fit(int64(g.Connections.OpenCount()), headroom+connectionHeadroomBytes, assumedConnectionBytes))
+	g.memoryLimits.requests.Store(fit(g.Inflight(), headroom, assumedRequestBytes))
 }
 
-func (g *Gate) lacksMemory() bool { return g.Inflight() > g.memory.requests.Load() }
+func (g *Gate) lacksMemory() bool { return g.Inflight() > g.memoryLimits.requests.Load() }
 
 func (x *Exchange) refuseForMemory() Decision {
 	x.listener.stats.MemoryRefused.Add(1)

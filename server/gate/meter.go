@@ -28,22 +28,22 @@ func (tooSlowError) Temporary() bool { return false }
 
 // Meter measures the transfer rate in one direction. The zero value is ready to use.
 type Meter struct {
-	waited time.Duration
-	bytes  int64
+	waitTime time.Duration
+	bytes    int64
 }
 
 // AddBytes records n transferred bytes.
 func (m *Meter) AddBytes(n int) { m.bytes += int64(n) }
 
 // Remaining returns the waiting time left until the next check of the client's rate.
-func (m *Meter) Remaining(limits *Limits) time.Duration { return limits.StallTimeout - m.waited }
+func (m *Meter) Remaining(limits *Limits) time.Duration { return limits.StallTimeout - m.waitTime }
 
 // AddWait records time spent waiting for the client, and reports whether the client is too slow.
 func (m *Meter) AddWait(d time.Duration, limits *Limits) (slow bool) {
-	if m.waited += d; m.waited < limits.StallTimeout {
+	if m.waitTime += d; m.waitTime < limits.StallTimeout {
 		return false
 	}
-	slow = belowMinRate(m.bytes, m.waited, limits)
+	slow = belowMinRate(m.bytes, m.waitTime, limits)
 	*m = Meter{}
 	return slow
 }
@@ -55,17 +55,17 @@ func belowMinRate(bytes int64, waited time.Duration, limits *Limits) bool {
 // Deadline applies the earlier of two deadlines, the engine's and the handler's. The Set field must be
 // assigned before first use.
 type Deadline struct {
-	Set     func(time.Time) error
-	mu      sync.Mutex
-	engine  time.Time
-	handler time.Time
+	Set             func(time.Time) error
+	mu              sync.Mutex
+	engineDeadline  time.Time
+	handlerDeadline time.Time
 }
 
 // SetForEngine sets the engine's deadline. The zero time means none.
 func (d *Deadline) SetForEngine(t time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.engine = t
+	d.engineDeadline = t
 	_ = d.apply() // fails only on a closed connection, which I/O reports
 }
 
@@ -73,15 +73,15 @@ func (d *Deadline) SetForEngine(t time.Time) {
 func (d *Deadline) SetForHandler(t time.Time) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.handler = t
+	d.handlerDeadline = t
 	return d.apply()
 }
 
 func (d *Deadline) apply() error {
-	if d.handler.IsZero() || !d.engine.IsZero() && d.engine.Before(d.handler) {
-		return d.Set(d.engine)
+	if d.handlerDeadline.IsZero() || !d.engineDeadline.IsZero() && d.engineDeadline.Before(d.handlerDeadline) {
+		return d.Set(d.engineDeadline)
 	}
-	return d.Set(d.handler)
+	return d.Set(d.handlerDeadline)
 }
 
 // Restore applies the deadline again, after other code has changed it on the connection.
@@ -95,8 +95,8 @@ func (d *Deadline) Restore() {
 func (d *Deadline) Clear() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if !d.handler.IsZero() {
-		d.handler = time.Time{}
+	if !d.handlerDeadline.IsZero() {
+		d.handlerDeadline = time.Time{}
 		_ = d.apply() // see SetForEngine
 	}
 }
@@ -105,7 +105,7 @@ func (d *Deadline) Clear() {
 func (d *Deadline) HandlerExpired() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return !d.handler.IsZero() && !time.Now().Before(d.handler)
+	return !d.handlerDeadline.IsZero() && !time.Now().Before(d.handlerDeadline)
 }
 
 // WriteMeter measures how fast a TCP client receives data while writes are blocked. It counts
@@ -122,10 +122,10 @@ type WriteMeter struct {
 	closed             bool
 	tooSlow            bool
 	writeStart         time.Time     // zero if no write is in progress
-	waited             time.Duration // time spent in writes since baselineAckedBytes was recorded
+	blockedTime        time.Duration // time spent in writes since baselineAckedBytes was recorded
 	hasBaseline        bool
 	baselineAckedBytes uint64
-	sent               uint64 // bytes of completed writes
+	bytesWritten       uint64 // bytes of completed writes
 }
 
 // Init attaches the meter to c. If the client is too slow, onSlow is called once, on another goroutine,
@@ -157,7 +157,7 @@ func (m *WriteMeter) Begin() {
 	defer m.mu.Unlock()
 	m.writeStart = time.Now()
 	if !m.timerArmed && !m.closed {
-		m.arm(m.listener.Limits().StallTimeout / 2)
+		m.armTimer(m.listener.Limits().StallTimeout / 2)
 	}
 }
 
@@ -165,9 +165,9 @@ func (m *WriteMeter) Begin() {
 func (m *WriteMeter) End(n int64) (slow bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.waited += time.Since(m.writeStart)
+	m.blockedTime += time.Since(m.writeStart)
 	m.writeStart = time.Time{}
-	m.sent += uint64(n)
+	m.bytesWritten += uint64(n)
 	return m.tooSlow
 }
 
@@ -181,7 +181,7 @@ func (m *WriteMeter) Close() {
 	}
 }
 
-func (m *WriteMeter) arm(d time.Duration) {
+func (m *WriteMeter) armTimer(d time.Duration) {
 	m.timerArmed = true
 	if m.timer == nil {
 		m.timer = time.AfterFunc(d, m.onTimer)
@@ -192,13 +192,13 @@ func (m *WriteMeter) arm(d time.Duration) {
 
 // onTimer checks the client's rate. The timer is rearmed as long as a write is in progress.
 func (m *WriteMeter) onTimer() {
-	if m.check(m.listener.Limits()) {
+	if m.detectTooSlow(m.listener.Limits()) {
 		m.onSlow()
 	}
 }
 
 // check reports whether the client has just been found too slow.
-func (m *WriteMeter) check(limits *Limits) bool {
+func (m *WriteMeter) detectTooSlow(limits *Limits) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.timerArmed = false
@@ -208,19 +208,19 @@ func (m *WriteMeter) check(limits *Limits) bool {
 	writing := !m.writeStart.IsZero()
 	if writing {
 		now := time.Now()
-		m.waited += now.Sub(m.writeStart)
+		m.blockedTime += now.Sub(m.writeStart)
 		m.writeStart = now
 	}
-	if !m.hasBaseline || m.waited >= limits.StallTimeout {
+	if !m.hasBaseline || m.blockedTime >= limits.StallTimeout {
 		acked := m.ackedBytes()
-		if m.hasBaseline && belowMinRate(int64(acked-m.baselineAckedBytes), m.waited, limits) {
+		if m.hasBaseline && belowMinRate(int64(acked-m.baselineAckedBytes), m.blockedTime, limits) {
 			m.tooSlow = true
 			return true
 		}
-		m.hasBaseline, m.baselineAckedBytes, m.waited = true, acked, 0
+		m.hasBaseline, m.baselineAckedBytes, m.blockedTime = true, acked, 0
 	}
 	if writing {
-		m.arm(max(limits.StallTimeout-m.waited, limits.StallTimeout/4))
+		m.armTimer(max(limits.StallTimeout-m.blockedTime, limits.StallTimeout/4))
 	}
 	return false
 }
@@ -229,7 +229,7 @@ func (m *WriteMeter) check(limits *Limits) bool {
 // meaningful.
 func (m *WriteMeter) ackedBytes() uint64 {
 	if m.socket == nil {
-		return m.sent
+		return m.bytesWritten
 	}
 	n := m.baselineAckedBytes
 	_ = m.socket.Control(func(fd uintptr) { // a closed connection acknowledges nothing more

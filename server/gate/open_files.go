@@ -8,5 +8,5 @@ import (
 
 // AdmitSocket reports false if a new connection has taken a reserved file descriptor.
 func (r *Connections) AdmitSocket(c net.Conn) bool {
-	return !machine.SocketIsReserved(c) || r.refuse(TooManyFiles)
+	return !machine.SocketIsReserved(c) || r.countRefusal(TooManyFiles)
 }

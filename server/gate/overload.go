@@ -35,7 +35,7 @@ type backlog struct {
 	// When the backlog's first handshake arrived, and when it got a processor.
 	firstArrival, firstScheduled time.Time
 	lastScheduled, lastRefusal   time.Time
-	period                       periodStats
+	currentPeriod                periodStats
 	previousWait                 time.Duration // the mean wait in the previous period
 }
 
@@ -72,24 +72,24 @@ func (b *backlog) overloadedAt(arrival time.Time) bool {
 func (b *backlog) recordAndCheckOverload(now time.Time, wait time.Duration) bool {
 	arrival := now.Add(-wait)
 	if arrival.Sub(b.lastScheduled) > backlogMaxArrivalGap {
-		b.firstArrival, b.firstScheduled, b.period = arrival, now, periodStats{start: now}
+		b.firstArrival, b.firstScheduled, b.currentPeriod = arrival, now, periodStats{start: now}
 	}
 	b.lastScheduled = now
-	p := &b.period
+	p := &b.currentPeriod
 	p.count, p.waitSum, p.arrivalOffsetSum = p.count+1, p.waitSum+wait, p.arrivalOffsetSum+arrival.Sub(b.firstArrival)
 	if now.Sub(p.start) < backlogPeriod {
 		return false
 	}
 	meanWait, meanArrival := p.waitSum/time.Duration(p.count), p.arrivalOffsetSum/time.Duration(p.count)
 	shrinks := meanWait < b.previousWait
-	b.previousWait, b.period = meanWait, periodStats{start: now}
+	b.previousWait, b.currentPeriod = meanWait, periodStats{start: now}
 	return !shrinks && meanArrival >= overloadMinArrivalSpan && now.Sub(b.firstScheduled) >= overloadAfter
 }
 
 // AdmitHandshake reports whether a TLS handshake over TCP may proceed, given how long it waited for a
 // processor. If not, it counts a refusal, and the caller must refuse the connection.
 func (r *Connections) AdmitHandshake(waited time.Duration) bool {
-	return !r.backlog.shouldRefuse(time.Now(), waited) || r.refuse(Overloaded)
+	return !r.handshakeBacklog.shouldRefuse(time.Now(), waited) || r.countRefusal(Overloaded)
 }
 
 // AdmitQUICHandshake reports whether a new QUIC connection may proceed. If not, it counts a refusal,
@@ -97,11 +97,11 @@ func (r *Connections) AdmitHandshake(waited time.Duration) bool {
 // connections, so that browsers use TCP.
 func (r *Connections) AdmitQUICHandshake() bool {
 	now := time.Now()
-	r.backlog.mu.Lock()
-	overloaded := r.backlog.overloadedAt(now.Add(-maxWaitDuringOverload))
-	r.backlog.mu.Unlock()
+	r.handshakeBacklog.mu.Lock()
+	overloaded := r.handshakeBacklog.overloadedAt(now.Add(-maxWaitDuringOverload))
+	r.handshakeBacklog.mu.Unlock()
 	if overloaded {
-		return r.refuse(Overloaded)
+		return r.countRefusal(Overloaded)
 	}
 	if r.quicLoad.beginProbe(now) {
 		go func() {
@@ -109,7 +109,7 @@ func (r *Connections) AdmitQUICHandshake() bool {
 			r.quicLoad.endProbe(time.Now())
 		}()
 	}
-	return !r.quicLoad.shouldRefuse(now, runtime.GOMAXPROCS(0)) || r.refuse(Overloaded)
+	return !r.quicLoad.shouldRefuse(now, runtime.GOMAXPROCS(0)) || r.countRefusal(Overloaded)
 }
 
 // QueueQUICHandshake counts an admitted QUIC handshake until dequeue is first called: when the server has

@@ -18,7 +18,7 @@ type quicServer struct {
 const quicHandshakeCost = 10 * time.Millisecond // 100 per second
 
 // arrive simulates a handshake that arrives gap after the previous one, and returns its latency.
-func (s *quicServer) arrive(gap time.Duration) (took time.Duration, refused bool) {
+func (s *quicServer) simulateArrival(gap time.Duration) (took time.Duration, refused bool) {
 	s.now = s.now.Add(gap)
 	for len(s.completionTimes) > 0 && !s.completionTimes[0].After(s.now) {
 		s.completionTimes = s.completionTimes[1:]
@@ -44,9 +44,9 @@ func (s *quicServer) arrive(gap time.Duration) (took time.Duration, refused bool
 
 // load sends evenly spaced handshakes, and returns how many were served within a second and how many
 // were refused.
-func (s *quicServer) load(count int, within time.Duration) (served, refused int) {
+func (s *quicServer) simulateLoad(count int, within time.Duration) (served, refused int) {
 	for range count {
-		if took, no := s.arrive(within / time.Duration(count)); no {
+		if took, no := s.simulateArrival(within / time.Duration(count)); no {
 			refused++
 		} else if took <= time.Second {
 			served++
@@ -61,7 +61,7 @@ func TestQUICBurstsAreNotRefused(t *testing.T) {
 		count  int
 		within time.Duration
 	}{{200, 0}, {2000, 100 * time.Millisecond}, {500, 1900 * time.Millisecond}, {6000, time.Minute}} {
-		if _, refused := s.load(c.count, c.within); refused > 0 {
+		if _, refused := s.simulateLoad(c.count, c.within); refused > 0 {
 			t.Errorf("%d of %d within %v are refused", refused, c.count, c.within)
 		}
 		s.now = s.busyUntil.Add(2 * quicMaxArrivalGap)
@@ -71,12 +71,12 @@ func TestQUICBurstsAreNotRefused(t *testing.T) {
 func TestQUICOverloadServesAtCapacity(t *testing.T) {
 	for _, perSecond := range []int{120, 200, 400} {
 		s := &quicServer{now: time.Now()}
-		s.load(10*perSecond, 10*time.Second)
-		if served, _ := s.load(10*perSecond, 10*time.Second); served < 950 {
+		s.simulateLoad(10*perSecond, 10*time.Second)
+		if served, _ := s.simulateLoad(10*perSecond, 10*time.Second); served < 950 {
 			t.Errorf("at %d a second, %d are served in 10 s, want 1000", perSecond, served)
 		}
-		s.load(100, 2*time.Second)
-		if _, refused := s.load(150, time.Second); refused > 0 {
+		s.simulateLoad(100, 2*time.Second)
+		if _, refused := s.simulateLoad(150, time.Second); refused > 0 {
 			t.Errorf("%d of a burst are refused 2 s after %d a second", refused, perSecond)
 		}
 	}
@@ -85,14 +85,14 @@ func TestQUICOverloadServesAtCapacity(t *testing.T) {
 func TestSlowQUICClientsDoNotCauseOverload(t *testing.T) {
 	s := &quicServer{now: time.Now()}
 	s.addQueued(100) // they never finish their ClientHello
-	if _, refused := s.load(500, 10*time.Second); refused > 0 {
+	if _, refused := s.simulateLoad(500, 10*time.Second); refused > 0 {
 		t.Errorf("slow clients had %d refused", refused)
 	}
-	if _, refused := s.load(1000, 5*time.Second); refused == 0 {
+	if _, refused := s.simulateLoad(1000, 5*time.Second); refused == 0 {
 		t.Error("twice the capacity is not refused")
 	}
-	s.load(250, 5*time.Second)
-	if _, refused := s.load(500, 10*time.Second); refused > 0 {
+	s.simulateLoad(250, 5*time.Second)
+	if _, refused := s.simulateLoad(500, 10*time.Second); refused > 0 {
 		t.Errorf("slow clients prolong the overload: %d are refused", refused)
 	}
 }

@@ -15,42 +15,42 @@ import (
 
 // record holds the data of one log line. Its strings point into the request.
 type record struct {
-	time          time.Time // when the header had been read
-	client        netip.AddrPort
-	node, country string // in JSON only
-	method        string
-	scheme        string
-	host          string
-	target        string
-	version       string // such as "HTTP/1.1"
-	status        int
-	bytes         int64 // response body bytes sent
-	duration      time.Duration
-	firstByte     time.Duration
-	outcome       *message.Outcome
-	route         string // the configured host's first name
-	pattern       string
-	userAgent     string
-	referer       string
-	aborted       bool
-	refusalReason string // why edge itself refused the request
-	id            string
-	traceID       string // from the traceparent header
-	trace         *trace.Trace
+	time            time.Time // when the header had been read
+	client          netip.AddrPort
+	node, country   string // in JSON only
+	method          string
+	scheme          string
+	host            string
+	target          string
+	version         string // such as "HTTP/1.1"
+	status          int
+	bytes           int64 // response body bytes sent
+	duration        time.Duration
+	timeToFirstByte time.Duration
+	outcome         *message.Outcome
+	route           string // the configured host's first name
+	routePattern    string
+	userAgent       string
+	referer         string
+	aborted         bool
+	refusalReason   string // why edge itself refused the request
+	requestID       string
+	traceID         string // from the traceparent header
+	trace           *trace.Trace
 }
 
 func (x *Exchange) record(took time.Duration) record {
 	r := record{
 		time: x.start, client: x.Request.Client, method: x.Request.Method, scheme: x.Request.Scheme,
 		host: x.Request.Host, target: x.LoggedTarget(), version: x.Version(), status: x.Status,
-		bytes: x.BodyBytesWritten, duration: took, firstByte: x.TimeToFirstByte, outcome: &x.Request.Outcome, aborted: x.Aborted, refusalReason: x.RefusalReason,
+		bytes: x.BodyBytesWritten, duration: took, timeToFirstByte: x.TimeToFirstByte, outcome: &x.Request.Outcome, aborted: x.Aborted, refusalReason: x.RefusalReason,
 	}
 	if rt := x.Request.Route; rt != nil {
-		r.route, r.pattern = rt.Host, rt.Pattern
+		r.route, r.routePattern = rt.Host, rt.Pattern
 	}
 	r.userAgent, _ = x.Request.Field("user-agent")
 	r.referer = x.LoggedReferer()
-	r.id, r.trace = x.ID(), x.Request.Trace
+	r.requestID, r.trace = x.ID(), x.Request.Trace
 	if parent, ok := x.Request.Field("traceparent"); ok {
 		r.traceID = trace.ParentID(parent)
 	}
@@ -97,15 +97,15 @@ func appendJSON(b []byte, r *record) []byte {
 	b = appendNumber(b, "status", int64(r.status))
 	b = appendNumber(b, "bytes", r.bytes)
 	b = appendMillis(b, "ms", r.duration)
-	b = appendMillis(b, "first_byte_ms", r.firstByte)
+	b = appendMillis(b, "first_byte_ms", r.timeToFirstByte)
 	b = appendString(b, "outcome", r.outcome.Token())
 	b = appendOutcome(b, r.outcome)
 	b = appendString(b, "route", r.route)
-	b = appendString(b, "pattern", r.pattern)
+	b = appendString(b, "pattern", r.routePattern)
 	b = appendString(b, "user_agent", r.userAgent)
 	b = appendString(b, "referer", r.referer)
 	b = appendString(b, "refused", r.refusalReason)
-	b = appendString(b, "id", r.id)
+	b = appendString(b, "id", r.requestID)
 	b = appendString(b, "trace", r.traceID)
 	if r.trace != nil {
 		b = appendFetch(b, r.trace.Fetch())

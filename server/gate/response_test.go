@@ -28,14 +28,14 @@ import (
 
 // fakeStream is a Stream that records its calls.
 type fakeStream struct {
-	calls    []string
-	body     io.Reader // the request body
-	trailers []message.Field
-	writeErr error // returned from write number failFrom onward
-	failFrom int
-	writes   int
-	written  bytes.Buffer
-	conn     net.Conn // returned by Hijack
+	calls             []string
+	body              io.Reader // the request body
+	trailers          []message.Field
+	writeErr          error // returned from write number failFrom onward
+	firstFailingWrite int
+	writes            int
+	written           bytes.Buffer
+	conn              net.Conn // returned by Hijack
 }
 
 func formatFields(fields []message.Field) string {
@@ -80,7 +80,7 @@ func (s *fakeStream) Head(status int, fields []message.Field, h Framing) error {
 
 func (s *fakeStream) write() error {
 	s.writes++
-	if s.writeErr != nil && s.writes >= s.failFrom {
+	if s.writeErr != nil && s.writes >= s.firstFailingWrite {
 		return s.writeErr
 	}
 	return nil
@@ -284,7 +284,7 @@ func TestResponseOverStream(t *testing.T) {
 // The first write error is sticky, a timeout counts as a stall, and the response is aborted.
 func TestWriteErrors(t *testing.T) {
 	for from := 1; from <= 4; from++ {
-		s := &fakeStream{writeErr: os.ErrDeadlineExceeded, failFrom: from}
+		s := &fakeStream{writeErr: os.ErrDeadlineExceeded, firstFailingWrite: from}
 		var errs []error
 		d := testListener(t, func(w http.ResponseWriter, r *http.Request) {
 			for range 3 {

@@ -16,13 +16,13 @@ type SendQueue struct {
 	socket             syscall.RawConn // nil if the connection has none
 	unsentLimit        int             // the current TCP_NOTSENT_LOWAT
 	setUnsentLimitFunc func(fd uintptr)
-	rate               readRate
+	ackRate            readRate
 
 	// The arguments and results of query.
-	query         func(fd uintptr)
-	level, option uintptr
-	result        unix.TCPInfo
-	size          uint32
+	getsockoptFunc func(fd uintptr)
+	level, option  uintptr
+	result         unix.TCPInfo
+	resultLen      uint32
 }
 
 // NewSendQueue returns the send queue of c's underlying socket.
@@ -37,26 +37,26 @@ func NewSendQueue(c net.Conn) *SendQueue {
 	q.setUnsentLimitFunc = func(fd uintptr) {
 		_ = unix.SetsockoptInt(int(fd), unix.SOL_TCP, unix.TCP_NOTSENT_LOWAT, q.unsentLimit) // unix sockets lack it
 	}
-	q.query = func(fd uintptr) {
-		q.size = uint32(unsafe.Sizeof(q.result))
+	q.getsockoptFunc = func(fd uintptr) {
+		q.resultLen = uint32(unsafe.Sizeof(q.result))
 		_, _, errno := unix.RawSyscall6(unix.SYS_GETSOCKOPT, fd, q.level, q.option,
-			uintptr(unsafe.Pointer(&q.result)), uintptr(unsafe.Pointer(&q.size)), 0)
+			uintptr(unsafe.Pointer(&q.result)), uintptr(unsafe.Pointer(&q.resultLen)), 0)
 		if errno != 0 {
-			q.size = 0
+			q.resultLen = 0
 		}
 	}
 	return q
 }
 
 // get reads a socket option into q.result.
-func (q *SendQueue) get(level, option uintptr) bool {
+func (q *SendQueue) readSocketOption(level, option uintptr) bool {
 	q.level, q.option = level, option
-	return q.socket != nil && q.socket.Control(q.query) == nil && q.size > 0
+	return q.socket != nil && q.socket.Control(q.getsockoptFunc) == nil && q.resultLen > 0
 }
 
 // FreeBytes returns how many bytes fit into the send buffer, or 0 if that is unknown.
 func (q *SendQueue) FreeBytes() int {
-	if !q.get(unix.SOL_SOCKET, unix.SO_MEMINFO) {
+	if !q.readSocketOption(unix.SOL_SOCKET, unix.SO_MEMINFO) {
 		return 0
 	}
 	info := (*[unix.SK_MEMINFO_VARS]int32)(unsafe.Pointer(&q.result))
@@ -69,13 +69,13 @@ func (q *SendQueue) FreeBytes() int {
 // window also closes now and then, so its recent rate may replace the window. Other connections report
 // no limit.
 func (q *SendQueue) BytesSendableWithin(period time.Duration) int {
-	if !q.get(unix.SOL_TCP, unix.TCP_INFO) || q.result.Pacing_rate == 0 {
+	if !q.readSocketOption(unix.SOL_TCP, unix.TCP_INFO) || q.result.Pacing_rate == 0 {
 		return math.MaxInt32
 	}
 	info := &q.result
 	n := min(info.Pacing_rate/uint64(time.Second/period), math.MaxInt32)
-	if uintptr(q.size) > unsafe.Offsetof(info.Snd_wnd) { // Linux 5.4
-		recent := uint64(q.rate.update(time.Now(), info.Bytes_acked) * period.Seconds())
+	if uintptr(q.resultLen) > unsafe.Offsetof(info.Snd_wnd) { // Linux 5.4
+		recent := uint64(q.ackRate.update(time.Now(), info.Bytes_acked) * period.Seconds())
 		n = min(n, max(uint64(info.Snd_wnd), min(recent, maxBytesFromRecentRate)))
 	}
 	return int(n)
@@ -92,16 +92,16 @@ const (
 
 // readRate is a moving average of the rate at which a client acknowledges bytes. The zero value is ready.
 type readRate struct {
-	at        time.Time
-	total     uint64
-	perSecond float64
+	updatedAt       time.Time
+	totalAckedBytes uint64
+	perSecond       float64
 }
 
 // update takes the total of acknowledged bytes and returns the rate in bytes per second.
 func (r *readRate) update(now time.Time, total uint64) float64 {
 	window := rateWindow.Seconds()
-	r.perSecond = (r.perSecond*window + float64(total-r.total)) / (window + now.Sub(r.at).Seconds())
-	r.at, r.total = now, total
+	r.perSecond = (r.perSecond*window + float64(total-r.totalAckedBytes)) / (window + now.Sub(r.updatedAt).Seconds())
+	r.updatedAt, r.totalAckedBytes = now, total
 	return r.perSecond
 }
 

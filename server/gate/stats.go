@@ -156,18 +156,18 @@ type HostStats struct {
 // hostTable finds a host's counters. A route's host index is only a hint: after a reload it may belong
 // to another host, so the name is compared too.
 type hostTable struct {
-	slots         [route.HostsMax]atomic.Pointer[HostStats]
-	unmatchedHost HostStats
-	mu            sync.Mutex
-	byName        map[string]*HostStats // at most hostsMax and "other"; guarded by mu
-	ordered       []*HostStats          // guarded by mu
+	byHostIndex     [route.HostsMax]atomic.Pointer[HostStats]
+	unmatchedHost   HostStats
+	mu              sync.Mutex
+	byName          map[string]*HostStats // at most hostsMax and "other"; guarded by mu
+	inCreationOrder []*HostStats          // guarded by mu
 }
 
 func (t *hostTable) get(name string, index int) *HostStats {
 	if name == "" {
 		return &t.unmatchedHost
 	}
-	slot := &t.slots[uint(index)%uint(len(t.slots))]
+	slot := &t.byHostIndex[uint(index)%uint(len(t.byHostIndex))]
 	if h := slot.Load(); h != nil && h.Name == name {
 		return h
 	}
@@ -185,7 +185,7 @@ func (t *hostTable) get(name string, index int) *HostStats {
 				t.byName = map[string]*HostStats{}
 			}
 			t.byName[name] = h
-			t.ordered = append(t.ordered, h)
+			t.inCreationOrder = append(t.inCreationOrder, h)
 		}
 	}
 	slot.Store(h)
@@ -197,7 +197,7 @@ func (t *hostTable) get(name string, index int) *HostStats {
 func (s *Stats) Hosts() []*HostStats {
 	s.hosts.mu.Lock()
 	defer s.hosts.mu.Unlock()
-	return append([]*HostStats{&s.hosts.unmatchedHost}, s.hosts.ordered...)
+	return append([]*HostStats{&s.hosts.unmatchedHost}, s.hosts.inCreationOrder...)
 }
 
 // outcomeIndex is the index of o's token in message.OutcomeTokens.

@@ -19,15 +19,15 @@ import (
 // body reads the body of the current request. After its end or a permanent error, it reads nothing more
 // from the connection.
 type body struct {
-	c           *conn
-	chunked     bool
-	remaining   int64 // bytes left, if the body is not chunked
-	chunks      wire.ChunkDecoder
-	trailers    []message.Field
-	ended       bool
-	err         error        // the permanent read error, if any
-	deadline    time.Time    // for the whole body; zero means none
-	handlerDone *atomic.Bool // set when the handler has returned; may be nil
+	c            *conn
+	chunked      bool
+	remaining    int64 // bytes left, if the body is not chunked
+	chunkDecoder wire.ChunkDecoder
+	trailers     []message.Field
+	ended        bool
+	err          error        // the permanent read error, if any
+	deadline     time.Time    // for the whole body; zero means none
+	handlerDone  *atomic.Bool // set when the handler has returned; may be nil
 }
 
 func newBody(c *conn, length int64) body {
@@ -64,7 +64,7 @@ func (b *body) read(p []byte) (n int, err error) {
 
 func (b *body) readChunked(p []byte) (int, error) {
 	c := b.c
-	for b.chunks.Remaining() == 0 {
+	for b.chunkDecoder.Remaining() == 0 {
 		if c.r == c.w {
 			c.acquireReadBuffer()
 			c.r, c.w = 0, 0
@@ -72,21 +72,21 @@ func (b *body) readChunked(p []byte) (int, error) {
 				return 0, err
 			}
 		}
-		n, fault := b.chunks.ConsumeFraming(c.in[c.r:c.w])
+		n, fault := b.chunkDecoder.ConsumeFraming(c.in[c.r:c.w])
 		c.r += n
 		if fault != 0 {
-			return 0, b.malformed(fault)
+			return 0, b.failMalformed(fault)
 		}
-		if b.chunks.SawLastChunk() {
+		if b.chunkDecoder.SawLastChunk() {
 			return 0, b.readTrailers()
 		}
 	}
-	n, err := b.receive(p[:min(int64(len(p)), b.chunks.Remaining())])
-	b.chunks.Advance(n)
+	n, err := b.receive(p[:min(int64(len(p)), b.chunkDecoder.Remaining())])
+	b.chunkDecoder.Advance(n)
 	return n, err
 }
 
-func (b *body) malformed(fault wire.Fault) error {
+func (b *body) failMalformed(fault wire.Fault) error {
 	b.c.engine.stats.BodiesMalformed.Add(1)
 	return fault
 }
@@ -100,16 +100,16 @@ func (b *body) readTrailers() error {
 		end, next, fault := wire.SectionEnd(in, from)
 		switch {
 		case fault != 0:
-			return b.malformed(fault)
+			return b.failMalformed(fault)
 		case end > limit || end == 0 && len(in) > limit:
-			return b.malformed(wire.FaultTrailer)
+			return b.failMalformed(wire.FaultTrailer)
 		case end > 0:
 			c.r += end
 			return b.parseTrailers(in[:end], limits.HeaderFields)
 		}
 		from = next
 		if c.makeSpace(limit+1) != nil {
-			return b.malformed(wire.FaultTrailer)
+			return b.failMalformed(wire.FaultTrailer)
 		}
 		if _, err := b.receive(nil); err != nil {
 			return err
@@ -121,7 +121,7 @@ func (b *body) parseTrailers(section []byte, limit int) error {
 	var facts wire.HeaderSummary
 	fields, fault := wire.AppendFields([]message.Field(nil), section, limit, &facts)
 	if fault != 0 {
-		return b.malformed(fault)
+		return b.failMalformed(fault)
 	}
 	dropped := facts.HostCount
 	for _, f := range fields {

@@ -169,14 +169,14 @@ var comparisons = []comparison{
 
 // observation records the response as a client received it.
 type observation struct {
-	interim       []string // status and headers of each 1xx response
-	status        int
-	fields        string
-	body          string
-	bodyErr       string
-	trailers      string
-	connStillOpen bool // the connection serves another request
-	noResponse    bool // no final response arrived
+	interimResponses []string // status and headers of each 1xx response
+	status           int
+	fields           string
+	body             string
+	bodyErr          string
+	trailers         string
+	connStillOpen    bool // the connection serves another request
+	noResponse       bool // no final response arrived
 }
 
 func observe(t *testing.T, address, request string) (s observation) {
@@ -199,7 +199,7 @@ func observe(t *testing.T, address, request string) (s observation) {
 			return s
 		}
 		if resp.StatusCode < 200 {
-			s.interim = append(s.interim, fmt.Sprint(resp.StatusCode, formatHeader(resp.Header)))
+			s.interimResponses = append(s.interimResponses, fmt.Sprint(resp.StatusCode, formatHeader(resp.Header)))
 			continue
 		}
 		s.status, s.fields = resp.StatusCode, formatHeader(resp.Header)+fmt.Sprint(resp.ContentLength, resp.TransferEncoding, resp.Close)
@@ -237,7 +237,7 @@ func formatHeader(h http.Header) string {
 // normalize removes the intended differences between net/http and the engine from an observation.
 func normalize(name, request string, s observation) observation {
 	if strings.Contains(request, "HTTP/1.0") {
-		s.interim = nil // never sent to HTTP/1.0
+		s.interimResponses = nil // never sent to HTTP/1.0
 		if s.bodyErr == "" && name == "abort in the middle" {
 			s.bodyErr = "broken off" // the engine resets the connection; net/http closes it normally
 		}

@@ -40,8 +40,8 @@ type conn struct {
 	plaintextSocket syscall.RawConn // same as socket without TLS, otherwise nil
 	tls             *tls.ConnectionState
 	cork            gate.Corker // batches TLS records; may be nil
-	client          netip.AddrPort
-	local           netip.AddrPort
+	clientAddr      netip.AddrPort
+	localAddr       netip.AddrPort
 	state           atomic.Int32
 
 	inBuffer           *inBuffer // the pooled array behind in; nil if in outgrew it
@@ -68,7 +68,7 @@ type conn struct {
 
 	request            wire.Request
 	exchange           *gate.Exchange // the exchange in progress, or nil
-	requests           int
+	requestCount       int
 	closeAfterRequest  bool // close after the current request
 	nextWriteIsLast    bool // the next write completes the last response
 	broken             bool // a write failed or the response was aborted
@@ -85,7 +85,7 @@ type conn struct {
 }
 
 func newConn(e *Engine, nc net.Conn, state *tls.ConnectionState) *conn {
-	c := &conn{engine: e, nc: nc, tcp: gate.UnderlyingTCP(nc), tls: state, client: gate.AddrPort(nc.RemoteAddr()), local: gate.AddrPort(nc.LocalAddr())}
+	c := &conn{engine: e, nc: nc, tcp: gate.UnderlyingTCP(nc), tls: state, clientAddr: gate.AddrPort(nc.RemoteAddr()), localAddr: gate.AddrPort(nc.LocalAddr())}
 	if tlsConn, ok := nc.(*tls.Conn); ok {
 		c.cork, _ = tlsConn.NetConn().(gate.Corker)
 	}
@@ -154,7 +154,7 @@ var (
 // awaitRequest waits for the first byte of a request.
 func (c *conn) awaitRequest() error {
 	if c.r < c.w {
-		if c.requests > 0 && c.engine.listener.Connections.RefusesRequests() {
+		if c.requestCount > 0 && c.engine.listener.Connections.RefusesRequests() {
 			return errIdleOrDraining // the client repeats its pipelined requests on a new connection (RFC 9112 9.3.2)
 		}
 		return nil
@@ -166,16 +166,16 @@ func (c *conn) awaitRequest() error {
 	if c.clientDisconnected {
 		return io.EOF
 	}
-	if c.requests > 0 {
+	if c.requestCount > 0 {
 		c.state.Store(stateIdle)
 	}
-	if c.engine.listener.Connections.ShouldCloseIdle() && c.requests > 0 {
+	if c.engine.listener.Connections.ShouldCloseIdle() && c.requestCount > 0 {
 		c.lingerOnClose = true // an unread request would make the kernel discard the end of the last response
 		return errIdleOrDraining
 	}
 	limits := c.engine.listener.Limits()
 	timeout := limits.IdleTimeout
-	if c.requests == 0 { // a new connection must start its first request within the header timeout
+	if c.requestCount == 0 { // a new connection must start its first request within the header timeout
 		timeout = min(timeout, limits.HeaderTimeout)
 	}
 	c.setIdleTimeout(timeout)
@@ -185,7 +185,7 @@ func (c *conn) awaitRequest() error {
 	c.engine.stats.Idle.Add(1)
 	err := c.read()
 	c.engine.stats.Idle.Add(-1)
-	if c.requests == 0 {
+	if c.requestCount == 0 {
 		c.state.CompareAndSwap(stateNew, stateActive)
 	} else if !c.state.CompareAndSwap(stateIdle, stateActive) && err == nil {
 		return errIdleOrDraining // Drain won the race; the client retries on a new connection
@@ -206,7 +206,7 @@ func (c *conn) setIdleTimeout(d time.Duration) {
 	if left := c.engineReadDeadline.Sub(now); left > d || left < d-d/8 {
 		c.setReadDeadline(now.Add(d))
 	}
-	if c.requests == 0 && c.engine.draining() {
+	if c.requestCount == 0 && c.engine.draining() {
 		c.setReadDeadline(now.Add(drainGrace))
 	}
 }

@@ -12,8 +12,8 @@ import (
 type requestsContext struct {
 	context.Context
 
-	mu   sync.Mutex
-	stop func() // the registered function, or nil
+	mu       sync.Mutex
+	onCancel func() // the registered function, or nil
 }
 
 func newRequestsContext(parent context.Context) (*requestsContext, context.CancelFunc) {
@@ -28,10 +28,10 @@ func newRequestsContext(parent context.Context) (*requestsContext, context.Cance
 func (c *requestsContext) Watch(stop func()) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.stop != nil || c.Err() != nil {
+	if c.onCancel != nil || c.Err() != nil {
 		return false
 	}
-	c.stop = stop
+	c.onCancel = stop
 	return true
 }
 
@@ -39,15 +39,15 @@ func (c *requestsContext) Watch(stop func()) bool {
 func (c *requestsContext) Unwatch() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	registered := c.stop != nil
-	c.stop = nil
+	registered := c.onCancel != nil
+	c.onCancel = nil
 	return registered
 }
 
 func (c *requestsContext) onDone() {
 	c.mu.Lock()
-	stop := c.stop
-	c.stop = nil
+	stop := c.onCancel
+	c.onCancel = nil
 	c.mu.Unlock()
 	if stop != nil {
 		stop()

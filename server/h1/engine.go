@@ -29,7 +29,7 @@ type Engine struct {
 	inBuffers  sync.Pool // of *inBuffer
 	outBuffers sync.Pool // of *outBuffer
 	streams    sync.Pool // of *stream, for requests without a body
-	date       atomic.Pointer[date]
+	date       atomic.Pointer[cachedDate]
 }
 
 const (
@@ -51,7 +51,7 @@ type outBuffer struct {
 }
 
 // date caches the formatted Date header for one second.
-type date struct {
+type cachedDate struct {
 	second int64
 	text   string
 }
@@ -62,7 +62,7 @@ func New(listener *gate.Listener, stats *Stats) *Engine {
 	e.inBuffers.New = func() any { return new(inBuffer) }
 	e.streams.New = func() any { return new(stream) }
 	e.outBuffers.New = func() any { return new(outBuffer) }
-	e.date.Store(&date{})
+	e.date.Store(&cachedDate{})
 	return e
 }
 
@@ -79,7 +79,7 @@ func (e *Engine) ServeConn(c net.Conn, state *tls.ConnectionState) {
 	defer func() {
 		if p := recover(); p != nil { // a bug must not crash the process
 			e.listener.Stats().Panics.Add(1)
-			e.listener.Log().Error("connection panicked", "panic", p, "client", k.client, "stack", string(debug.Stack()))
+			e.listener.Log().Error("connection panicked", "panic", p, "client", k.clientAddr, "stack", string(debug.Stack()))
 			k.broken = true
 			if x := k.exchange; x != nil {
 				x.Aborted = true
@@ -99,7 +99,7 @@ func (e *Engine) currentDate() string {
 	t := time.Now()
 	d := e.date.Load()
 	if second := t.Unix(); second != d.second {
-		d = &date{second, t.UTC().Format("Mon, 02 Jan 2006 15:04:05 GMT")}
+		d = &cachedDate{second, t.UTC().Format("Mon, 02 Jan 2006 15:04:05 GMT")}
 		e.date.Store(d)
 	}
 	return d.text

@@ -19,7 +19,7 @@ import (
 // request that reaches the handler must get one, and the handler must never see an ambiguous request.
 func FuzzConnection(f *testing.F) {
 	for _, c := range strictCases {
-		if input := c.bytes(c.inputs[0]); len(input) < 2000 {
+		if input := c.expandInput(c.inputs[0]); len(input) < 2000 {
 			f.Add([]byte(input + smuggledRequest))
 		}
 	}

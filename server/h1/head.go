@@ -23,7 +23,7 @@ func (c *conn) serveNext() bool {
 	if c.awaitRequest() != nil {
 		return false
 	}
-	c.requests++
+	c.requestCount++
 	limits := c.engine.listener.Limits()
 	head, fault, err := c.readHead(limits)
 	if err != nil {
@@ -31,7 +31,7 @@ func (c *conn) serveNext() bool {
 	}
 	x := c.engine.listener.Begin(message.HTTP1)
 	c.exchange = x
-	x.Request.Client, x.Request.Local, x.TLS, x.HeaderBytes = c.client, c.local, c.tls, len(head)
+	x.Request.Client, x.Request.Local, x.TLS, x.HeaderBytes = c.clientAddr, c.localAddr, c.tls, len(head)
 	if fault != (refusal{}) {
 		c.refuse(x, fault)
 		return false
@@ -180,7 +180,7 @@ func (c *conn) decideClose(r *wire.Request, limits *gate.Limits) {
 	case !r.Persistent(r.Minor), r.Method == http.MethodConnect: // tunnel data may follow a CONNECT
 		c.closeAfterRequest = true
 		c.lingerOnClose = r.Method == http.MethodConnect
-	case c.requests >= limits.ConnectionRequests:
+	case c.requestCount >= limits.ConnectionRequests:
 		c.engine.stats.Spent.Add(1)
 		c.closeAfterRequest, c.lingerOnClose = true, true
 	case c.engine.draining():

@@ -74,7 +74,7 @@ func (c *conn) sendFile(x *gate.Exchange) {
 	}
 	x.BodyBytesWritten = sent
 	if err != nil {
-		c.fail(err)
+		c.markBroken(err)
 		x.Aborted, c.lingerOnClose = true, !c.resetOnClose // close, so that the client notices the truncation
 	}
 }

@@ -45,7 +45,7 @@ func TestInterruptedReadLeavesTheConnectionUsable(t *testing.T) {
 	client, server := wiretest.Pair()
 	defer server.Close()
 	c := newConn(e.Engine, server, nil)
-	c.requests = 1
+	c.requestCount = 1
 	_, _ = io.WriteString(client, "x")
 	if err := c.awaitRequest(); err != nil {
 		t.Fatal(err)

@@ -285,7 +285,7 @@ func (s *stream) ReadFrom(r io.Reader) (int64, error) {
 	}
 	n, err := c.tcp.ReadFrom(r)
 	if err != nil {
-		c.fail(err)
+		c.markBroken(err)
 	}
 	return n, err
 }

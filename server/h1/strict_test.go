@@ -136,7 +136,7 @@ func requestsWithChunkedBodies(bodies ...string) (inputs []string) {
 	return inputs
 }
 
-func (c *strictCase) bytes(input string) string {
+func (c *strictCase) expandInput(input string) string {
 	if c.verbatim {
 		return input
 	}
@@ -227,7 +227,7 @@ func TestStrictRequestParsing(t *testing.T) {
 		for i, input := range c.inputs {
 			t.Run(fmt.Sprintf("%s/%d", c.row, i), func(t *testing.T) {
 				e.t = t
-				c.check(t, e, record, want, c.bytes(input))
+				c.check(t, e, record, want, c.expandInput(input))
 			})
 		}
 	}

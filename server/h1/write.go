@@ -68,13 +68,13 @@ func (c *conn) send(body []byte) error {
 		c.out = c.outBuffer.bytes[:0]
 	}
 	if err != nil {
-		c.fail(err)
+		c.markBroken(err)
 	}
 	return err
 }
 
 // fail marks the connection as broken after a write error.
-func (c *conn) fail(err error) {
+func (c *conn) markBroken(err error) {
 	c.broken, c.closeAfterRequest = true, true
 	if errors.Is(err, gate.ErrTooSlow) {
 		c.resetOnClose = true // make the kernel drop the unsent data
@@ -215,7 +215,7 @@ func (c *conn) sendDirect(send func(*net.TCPConn) (int64, error)) (int64, error)
 	}
 	n, err := c.meteredWrite(func() (int64, error) { return send(c.tcp) })
 	if err != nil && !errors.Is(err, errors.ErrUnsupported) {
-		c.fail(err)
+		c.markBroken(err)
 	}
 	return n, err
 }

@@ -6,7 +6,7 @@ import (
 )
 
 func TestPingGrantsAreCapped(t *testing.T) {
-	var b budgets
+	var b floodBudgets
 	for range 100 * floodBurst {
 		b.grant(floodPing, pingsPerFlush)
 	}

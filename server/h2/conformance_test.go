@@ -40,6 +40,6 @@ func TestConformance(t *testing.T) {
 			}
 		})
 	}
-	run("clear", e.http)
-	run("TLS", e.https, "--tls", "--insecure")
+	run("clear", e.httpAddr)
+	run("TLS", e.httpsAddr, "--tls", "--insecure")
 }

@@ -57,23 +57,23 @@ const (
 )
 
 type conn struct {
-	engine     *Engine
-	listener   *gate.Listener
-	nc         net.Conn
-	underlying net.Conn    // the connection underneath TLS; closing it never blocks
-	cork       gate.Corker // underlying, if it is a Corker
-	tlsBytes   gate.TLSWriteCounter
-	tls        *tls.ConnectionState
-	client     netip.AddrPort
-	local      netip.AddrPort
-	altSvc     []byte // the HPACK-encoded Alt-Svc header
-	ctx        context.Context
-	cancel     context.CancelFunc
+	engine         *Engine
+	listener       *gate.Listener
+	nc             net.Conn
+	underlyingConn net.Conn    // the connection underneath TLS; closing it never blocks
+	cork           gate.Corker // underlying, if it is a Corker
+	tlsBytes       gate.TLSWriteCounter
+	tls            *tls.ConnectionState
+	clientAddr     netip.AddrPort
+	localAddr      netip.AddrPort
+	altSvc         []byte // the HPACK-encoded Alt-Svc header
+	ctx            context.Context
+	cancel         context.CancelFunc
 
-	mu        sync.Mutex // guards the fields below
-	now       time.Time  // the time of the loop's last read
-	writers   sync.WaitGroup
-	writeDone sync.Cond // signalled when a write ends or the connection breaks
+	mu           sync.Mutex // guards the fields below
+	lastReadTime time.Time  // the time of the loop's last read
+	writers      sync.WaitGroup
+	writeDone    sync.Cond // signalled when a write ends or the connection breaks
 
 	// Reading.
 	smallReadBuffer      [smallInputBytes]byte
@@ -90,19 +90,19 @@ type conn struct {
 	gotSettings          bool                 // the client's first SETTINGS frame has arrived
 
 	// Header blocks.
-	hpack           decoder
-	decodedStrings  []byte // holds the decoded strings
-	header          gate.Header
-	headerBlock     []byte // collects a block that spans CONTINUATION frames
-	blockStreamID   uint32 // the stream of the incomplete block, or 0
-	blockEndStream  bool   // the HEADERS frame has END_STREAM
-	dependsOnItself bool   // the HEADERS frame makes its stream depend on itself
-	continuations   int    // CONTINUATION frames in the current block
-	fields          []message.Field
+	hpack             decoder
+	decodedStrings    []byte // holds the decoded strings
+	header            gate.Header
+	headerBlock       []byte // collects a block that spans CONTINUATION frames
+	blockStreamID     uint32 // the stream of the incomplete block, or 0
+	blockEndStream    bool   // the HEADERS frame has END_STREAM
+	dependsOnItself   bool   // the HEADERS frame makes its stream depend on itself
+	continuationCount int    // CONTINUATION frames in the current block
+	fields            []message.Field
 
 	// Writing.
 	out              *buffers.Sized
-	queue            *gate.SendQueue
+	sendQueue        *gate.SendQueue
 	pendingResets    []uint32        // streams to reset after out is written; see stopUpload
 	cachedBatchBytes int             // cached result of batchBytes; 0 after each write
 	writing          bool            // a goroutine is writing
@@ -132,11 +132,11 @@ type conn struct {
 	closedCount          int
 	earlyPriorities      [8]earlyPriority // ring of PRIORITY_UPDATEs that preceded their requests
 	earlyPriorityCount   int
-	requests             int
-	floodBudgets         budgets
+	requestCount         int
+	floodBudgets         floodBudgets
 
 	// Lifecycle.
-	drain             drainStage
+	drainStage        drainStage
 	openedDuringDrain bool // GOAWAY is deferred until the first request
 	drainDeadline     time.Time
 	idleSince         time.Time
@@ -146,29 +146,29 @@ type conn struct {
 
 func newConn(e *Engine, nc net.Conn, state *tls.ConnectionState) *conn {
 	c := &conn{
-		engine: e, listener: e.listener, nc: nc, underlying: nc, tls: state,
+		engine: e, listener: e.listener, nc: nc, underlyingConn: nc, tls: state,
 		sendWindow: windowDefault, initialWindow: windowDefault, recvWindow: connWindow,
 		streams: map[uint32]*stream{}, maxConcurrentStreams: e.listener.Limits().Streams, extendedConnect: e.listener.ExtendedConnect(),
 	}
 	c.ctx, c.cancel = context.WithCancel(e.listener.RequestsContext())
 	c.writeDone.L, c.streamErr = &c.mu, errConnClosed
 	if wrapper, ok := nc.(interface{ NetConn() net.Conn }); ok {
-		c.underlying = wrapper.NetConn()
-		c.cork, _ = c.underlying.(gate.Corker)
+		c.underlyingConn = wrapper.NetConn()
+		c.cork, _ = c.underlyingConn.(gate.Corker)
 	}
-	c.queue = gate.NewSendQueue(nc)
-	c.queue.LimitUnsent(minKernelUnsentBytes)
+	c.sendQueue = gate.NewSendQueue(nc)
+	c.sendQueue.LimitUnsent(minKernelUnsentBytes)
 	c.writeMeter.Init(e.listener, nc, func() {
 		e.stats.TooSlow.Add(1)
 		c.mu.Lock()
 		c.markBroken(gate.ErrTooSlow)
 		c.mu.Unlock()
-		_ = c.underlying.Close() // interrupts a blocked write
+		_ = c.underlyingConn.Close() // interrupts a blocked write
 	})
 	c.in = c.smallReadBuffer[:]
-	c.now = time.Now()
-	c.idleSince = c.now
-	c.client, c.local = gate.AddrPort(nc.RemoteAddr()), gate.AddrPort(nc.LocalAddr())
+	c.lastReadTime = time.Now()
+	c.idleSince = c.lastReadTime
+	c.clientAddr, c.localAddr = gate.AddrPort(nc.RemoteAddr()), gate.AddrPort(nc.LocalAddr())
 	if e.listener.AltSvc != "" {
 		c.altSvc = appendField(nil, "alt-svc", e.listener.AltSvc)
 	}
@@ -260,19 +260,19 @@ func (c *conn) processNextFrame() bool {
 // expired timeouts. It returns false when the connection has ended.
 func (c *conn) read(need int) bool {
 	c.flush()
-	if c.broken || c.drained() {
+	if c.broken || c.isDrainComplete() {
 		return false
 	}
 	c.makeSpace(need)
 	partial := c.r < c.w || c.blockStreamID != 0 || !c.gotSettings
 	if partial && c.partialFrameDeadline.IsZero() && c.dataLeft+c.padLeft == 0 {
-		c.partialFrameDeadline = c.now.Add(c.listener.Limits().HeaderTimeout)
+		c.partialFrameDeadline = c.lastReadTime.Add(c.listener.Limits().HeaderTimeout)
 	}
 	c.armReadDeadline()
 	c.mu.Unlock()
 	n, err := c.nc.Read(c.in[c.w:])
 	c.mu.Lock()
-	c.now = time.Now()
+	c.lastReadTime = time.Now()
 	c.w += n
 	switch {
 	case err != nil && errors.Is(err, os.ErrDeadlineExceeded):
@@ -282,7 +282,7 @@ func (c *conn) read(need int) bool {
 		c.markBroken(errConnClosed)
 		return false
 	}
-	if due := c.nextDeadline(); !due.IsZero() && !c.now.Before(due) {
+	if due := c.nextDeadline(); !due.IsZero() && !c.lastReadTime.Before(due) {
 		return c.checkTimeouts()
 	}
 	return true
@@ -315,7 +315,7 @@ func (c *conn) nextDeadline() time.Time {
 		}
 	}
 	sooner(c.partialFrameDeadline)
-	if c.drain == drainAnnounced {
+	if c.drainStage == drainAnnounced {
 		sooner(c.drainDeadline)
 	}
 	if c.openedDuringDrain {
@@ -324,20 +324,20 @@ func (c *conn) nextDeadline() time.Time {
 	if c.parkedCount > 0 {
 		sooner(c.nextParkedCheck)
 	}
-	if c.idle() {
+	if c.isIdle() {
 		sooner(c.idleSince.Add(c.listener.Limits().IdleTimeout))
 	}
 	return t
 }
 
-func (c *conn) idle() bool { return len(c.streams) == 0 }
+func (c *conn) isIdle() bool { return len(c.streams) == 0 }
 
 // armReadDeadline sets the read deadline to nextDeadline. Setting it is expensive, so a somewhat
 // earlier deadline is kept: the loop then wakes early and sets the next one.
 func (c *conn) armReadDeadline() {
 	t := c.nextDeadline()
 	switch {
-	case c.drain == drainRequested:
+	case c.drainStage == drainRequested:
 		t = time.Unix(1, 0)
 	case t.IsZero():
 		if c.deadlineExpired { // otherwise every Read would time out at once
@@ -345,7 +345,7 @@ func (c *conn) armReadDeadline() {
 			_ = c.nc.SetReadDeadline(t) // if this fails, so does Read
 		}
 		return
-	case !c.readDeadline.IsZero() && !c.readDeadline.After(t) && c.readDeadline.Sub(c.now) > t.Sub(c.now)/2:
+	case !c.readDeadline.IsZero() && !c.readDeadline.After(t) && c.readDeadline.Sub(c.lastReadTime) > t.Sub(c.lastReadTime)/2:
 		return
 	}
 	c.readDeadline, c.deadlineExpired = t, false
@@ -362,13 +362,13 @@ func (c *conn) wake() {
 // connection.
 func (c *conn) checkTimeouts() bool {
 	limits := c.listener.Limits()
-	reached := func(t time.Time) bool { return !t.IsZero() && !c.now.Before(t) }
+	reached := func(t time.Time) bool { return !t.IsZero() && !c.lastReadTime.Before(t) }
 	switch {
 	case reached(c.partialFrameDeadline):
 		c.engine.stats.HeaderTimeouts.Add(1)
 		c.terminate(codeEnhanceYourCalm, "a header or frame was not completed in time")
 		return false
-	case c.idle() && reached(c.idleSince.Add(limits.IdleTimeout)):
+	case c.isIdle() && reached(c.idleSince.Add(limits.IdleTimeout)):
 		c.engine.stats.Idle.Add(1)
 		c.terminate(codeNoError, "")
 		return false
@@ -377,23 +377,23 @@ func (c *conn) checkTimeouts() bool {
 		c.checkParked(limits)
 	}
 	switch {
-	case c.drain == drainRequested, c.openedDuringDrain && reached(c.firstRequestDeadline()):
+	case c.drainStage == drainRequested, c.openedDuringDrain && reached(c.firstRequestDeadline()):
 		c.goAway()
-	case c.drain == drainAnnounced && reached(c.drainDeadline):
+	case c.drainStage == drainAnnounced && reached(c.drainDeadline):
 		c.finalGoAway()
 	}
 	return true
 }
 
 // Abort implements gate.Conn.
-func (c *conn) Abort() { _ = c.underlying.Close() } // the loop's Read fails
+func (c *conn) Abort() { _ = c.underlyingConn.Close() } // the loop's Read fails
 
 // Drain implements gate.Conn.
 func (c *conn) Drain() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.drain == drainNone {
-		c.drain = drainRequested
+	if c.drainStage == drainNone {
+		c.drainStage = drainRequested
 		c.wake()
 	}
 }
@@ -403,7 +403,9 @@ func (c *conn) Drain() {
 func (c *conn) firstRequestDeadline() time.Time { return c.idleSince.Add(firstRequestGrace) }
 
 // drained reports whether the final GOAWAY is queued and no streams or handlers remain.
-func (c *conn) drained() bool { return c.drain == drainFinal && c.idle() && c.orphanedHandlers == 0 }
+func (c *conn) isDrainComplete() bool {
+	return c.drainStage == drainFinal && c.isIdle() && c.orphanedHandlers == 0
+}
 
 // terminate queues a GOAWAY and stops the loop. fail does the same, and counts a connection error.
 func (c *conn) terminate(reason code, detail string) {
@@ -413,7 +415,7 @@ func (c *conn) terminate(reason code, detail string) {
 	c.terminated = true
 	c.commitOutput(appendGoAway(c.beginOutput(), c.lastProcessedID, reason))
 	if detail != "" {
-		c.listener.Log().Debug("HTTP/2 connection ended", "client", c.client, "reason", detail)
+		c.listener.Log().Debug("HTTP/2 connection ended", "client", c.clientAddr, "reason", detail)
 	}
 }
 
@@ -427,7 +429,7 @@ func (c *conn) fail(reason code, detail string) {
 // chargeFloodBudget charges one unit to the budget for kind. If the budget is exhausted, it terminates
 // the connection and returns true.
 func (c *conn) chargeFloodBudget(kind int) bool {
-	if c.floodBudgets.spend(kind, c.now) {
+	if c.floodBudgets.spend(kind, c.lastReadTime) {
 		return false
 	}
 	if !c.terminated {
@@ -452,7 +454,7 @@ func (c *conn) markBroken(err error) {
 // finish aborts the remaining streams, sends the pending output and closes the connection. After a
 // completed drain it waits for the client to receive everything; otherwise it waits only briefly.
 func (c *conn) finish() {
-	if c.drained() {
+	if c.isDrainComplete() {
 		c.flushAll()
 		c.awaitDelivery()
 	}
@@ -460,7 +462,7 @@ func (c *conn) finish() {
 	for _, s := range c.streams {
 		c.closeStream(s, c.streamErr)
 	}
-	closeTimer := time.AfterFunc(2*lingerTime, func() { _ = c.underlying.Close() })
+	closeTimer := time.AfterFunc(2*lingerTime, func() { _ = c.underlyingConn.Close() })
 	c.flushAll()
 	if !c.broken {
 		c.mu.Unlock()

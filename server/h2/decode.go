@@ -43,13 +43,13 @@ type entry struct {
 
 // decoder holds the dynamic table. The zero value is an empty table.
 type decoder struct {
-	arena         []byte // live bytes are arena[from:]
-	start         int
-	entries       []entry // a ring; the newest is at next - 1
-	next          int
-	count         int
-	size          int // as defined by RFC 7541 4.1
-	sizeReduction int // tableBytesMax - the size that the client has chosen
+	arena          []byte // live bytes are arena[from:]
+	arenaStart     int
+	entries        []entry // a ring; the newest is at next - 1
+	nextEntryIndex int
+	count          int
+	size           int // as defined by RFC 7541 4.1
+	sizeReduction  int // tableBytesMax - the size that the client has chosen
 }
 
 // fieldLine is one decoded field line. Its strings are valid until the next block is decoded or the
@@ -151,7 +151,7 @@ func (d *decoder) lookup(index int, text []byte, l *fieldLine) ([]byte, bool) {
 	if index > d.count {
 		return text, false
 	}
-	e := &d.entries[(d.next-index)&(len(d.entries)-1)]
+	e := &d.entries[(d.nextEntryIndex-index)&(len(d.entries)-1)]
 	at := len(text)
 	text = append(text, d.arena[e.offset:int(e.offset)+int(e.nameLen)+int(e.valueLen)]...)
 	l.name, l.value, l.valid = unsafeString(text[at:at+int(e.nameLen)]), unsafeString(text[at+int(e.nameLen):]), e.valid
@@ -174,11 +174,11 @@ func (d *decoder) insert(l *fieldLine, static uint8) {
 		name = ""
 	}
 	d.makeSpace(len(name) + len(l.value))
-	d.entries[d.next&(len(d.entries)-1)] = entry{
+	d.entries[d.nextEntryIndex&(len(d.entries)-1)] = entry{
 		offset: uint16(len(d.arena)), nameLen: uint16(len(name)), valueLen: uint16(len(l.value)), staticNameIndex: static, valid: l.valid,
 	}
 	d.arena = append(append(d.arena, name...), l.value...)
-	d.next++
+	d.nextEntryIndex++
 	d.count++
 	d.size += size
 }
@@ -188,17 +188,17 @@ func (d *decoder) insert(l *fieldLine, static uint8) {
 func (d *decoder) evict(size int) bool {
 	limit := tableBytesMax - d.sizeReduction
 	for d.count > 0 && d.size+size > limit {
-		e := &d.entries[(d.next-d.count)&(len(d.entries)-1)]
+		e := &d.entries[(d.nextEntryIndex-d.count)&(len(d.entries)-1)]
 		name := int(e.nameLen)
 		if e.staticNameIndex != 0 {
 			name = len(staticTable[e.staticNameIndex-1].Name)
 		}
 		d.size -= name + int(e.valueLen) + entryOverhead
 		d.count--
-		d.start = int(e.offset) + int(e.nameLen) + int(e.valueLen)
+		d.arenaStart = int(e.offset) + int(e.nameLen) + int(e.valueLen)
 	}
 	if d.count == 0 {
-		d.arena, d.start = d.arena[:0], 0
+		d.arena, d.arenaStart = d.arena[:0], 0
 	}
 	return size <= limit
 }
@@ -207,9 +207,9 @@ func (d *decoder) evict(size int) bool {
 func (d *decoder) growRing() {
 	ring := make([]entry, max(8, min(2*len(d.entries), tableEntries)))
 	for i := range d.count {
-		ring[i] = d.entries[(d.next-d.count+i)&(len(d.entries)-1)]
+		ring[i] = d.entries[(d.nextEntryIndex-d.count+i)&(len(d.entries)-1)]
 	}
-	d.entries, d.next = ring, d.count
+	d.entries, d.nextEntryIndex = ring, d.count
 }
 
 // makeSpace ensures that n bytes can be appended to the arena. The arena grows to twice the table's
@@ -218,16 +218,16 @@ func (d *decoder) makeSpace(n int) {
 	if len(d.arena)+n <= cap(d.arena) {
 		return
 	}
-	live := d.arena[d.start:]
+	live := d.arena[d.arenaStart:]
 	to := d.arena[:0]
 	if limit := 2 * tableBytesMax; 2*(len(live)+n) > cap(d.arena) && cap(d.arena) < limit {
 		to = make([]byte, 0, min(max(512, 4*(len(live)+n)), limit))
 	}
 	to = append(to, live...)
 	for i := range d.count {
-		d.entries[(d.next-1-i)&(len(d.entries)-1)].offset -= uint16(d.start)
+		d.entries[(d.nextEntryIndex-1-i)&(len(d.entries)-1)].offset -= uint16(d.arenaStart)
 	}
-	d.arena, d.start = to, 0
+	d.arena, d.arenaStart = to, 0
 }
 
 // readInteger decodes an integer whose prefix has the given number of bits (RFC 7541 5.1).

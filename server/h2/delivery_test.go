@@ -20,7 +20,7 @@ func TestDrainDeliversToASlowClient(t *testing.T) {
 	smallWindow := net.Dialer{Control: func(_, _ string, socket syscall.RawConn) error {
 		return socket.Control(func(fd uintptr) { _ = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF, 1) })
 	}}
-	nc, err := smallWindow.Dial("tcp", e.http)
+	nc, err := smallWindow.Dial("tcp", e.httpAddr)
 	if err != nil {
 		t.Fatal(err)
 	}

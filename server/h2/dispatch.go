@@ -88,9 +88,9 @@ func (c *conn) handleHeaders(h *frameHeader, payload []byte) {
 	if len(payload) == 0 && c.chargeFloodBudget(floodEmpty) {
 		return
 	}
-	c.blockStreamID, c.continuations = h.stream, 0
+	c.blockStreamID, c.continuationCount = h.stream, 0
 	c.headerBlock = append(c.headerBlock[:0], payload...)
-	c.partialFrameDeadline = c.now.Add(c.listener.Limits().HeaderTimeout)
+	c.partialFrameDeadline = c.lastReadTime.Add(c.listener.Limits().HeaderTimeout)
 }
 
 func (c *conn) handleContinuation(h *frameHeader, payload []byte) {
@@ -98,9 +98,9 @@ func (c *conn) handleContinuation(h *frameHeader, payload []byte) {
 		c.fail(codeProtocol, "CONTINUATION without a header block")
 		return
 	}
-	c.continuations++
+	c.continuationCount++
 	// Stop reading a block that is more than twice the header size limit: at best it would get a 431.
-	if c.continuations > continuationsMax || len(c.headerBlock)+len(payload) > 2*int(c.listener.Limits().HeaderBytes)+frameBytesMax {
+	if c.continuationCount > continuationsMax || len(c.headerBlock)+len(payload) > 2*int(c.listener.Limits().HeaderBytes)+frameBytesMax {
 		c.engine.stats.HeaderFloods.Add(1)
 		c.terminate(codeEnhanceYourCalm, "header block is too long or has too many CONTINUATION frames")
 		return
@@ -140,7 +140,7 @@ func (c *conn) handleHeaderBlock(id uint32, block []byte) {
 		c.handleTrailers(s)
 	case id <= c.lastID:
 		c.handleHeadersOnClosedStream(id)
-	case c.drain == drainFinal: // after the final GOAWAY, new streams are ignored (RFC 9113 6.8)
+	case c.drainStage == drainFinal: // after the final GOAWAY, new streams are ignored (RFC 9113 6.8)
 		c.lastID = id
 		c.recordClosed(id, true)
 	default:
@@ -221,7 +221,7 @@ func (c *conn) streamError(id uint32, reason code, detail string) {
 	}
 	c.recordClosed(id, true)
 	c.commitOutput(appendRST(c.beginOutput(), id, reason))
-	c.listener.Log().Debug("HTTP/2 stream reset", "client", c.client, "reason", detail)
+	c.listener.Log().Debug("HTTP/2 stream reset", "client", c.clientAddr, "reason", detail)
 }
 
 // beginData handles the header of a DATA frame and its padding length.

@@ -18,7 +18,7 @@ func TestAnEarlyResponseAndItsResetUseSeparateRecords(t *testing.T) {
 		http.Error(w, "too large", http.StatusRequestEntityTooLarge)
 	}})
 	for _, path := range []string{"/handler", "/bad path"} {
-		c, err := tls.Dial("tcp", e.https, &tls.Config{RootCAs: e.roots, NextProtos: []string{"h2"}})
+		c, err := tls.Dial("tcp", e.httpsAddr, &tls.Config{RootCAs: e.roots, NextProtos: []string{"h2"}})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -12,7 +12,7 @@ func TestHit(t *testing.T) {
 	e := start(t, o)
 	e.runPlainAndTLS(t, func(t *testing.T, c *client) {
 		for _, path := range []string{"/a-0", "/a-10", "/a-1000", "/a-100000", "/a-1000000"} {
-			warm(t, c, path)
+			warmCache(t, c, path)
 			r := c.request(t, "GET", path, nil)
 			r.Host = "a.test"
 			resp, body := c.do(t, r)

@@ -24,15 +24,15 @@ const (
 	pingsPerFlush = 2
 )
 
-type budget struct {
+type floodBudget struct {
 	spent      int32 // negative if more was granted than spent
 	lastRefill time.Time
 }
 
-type budgets [floodKinds]budget
+type floodBudgets [floodKinds]floodBudget
 
 // spend takes one unit from the budget for kind. It returns false if the budget is exhausted.
-func (b *budgets) spend(kind int, now time.Time) bool {
+func (b *floodBudgets) spend(kind int, now time.Time) bool {
 	bucket := &b[kind]
 	burst, rate := int32(floodBurst), int64(floodRate)
 	if kind == floodReset {
@@ -55,7 +55,7 @@ func (b *budgets) spend(kind int, now time.Time) bool {
 }
 
 // grant adds n units to the budget for kind, which may then exceed its burst.
-func (b *budgets) grant(kind int, n int) {
+func (b *floodBudgets) grant(kind int, n int) {
 	limit := windowGrantMax
 	switch kind {
 	case floodPing:

@@ -242,7 +242,7 @@ func TestResetHandlersCountTowardStreamLimit(t *testing.T) {
 // time.
 func TestStalledWindowsResetParkedHits(t *testing.T) {
 	o := cachedSetup(t, sizedOrigin)
-	warm(t, start(t, o).h2cClient(), "/a-1000", "/b-1000000") // on a server without the short timeout
+	warmCache(t, start(t, o).h2cClient(), "/a-1000", "/b-1000000") // on a server without the short timeout
 	o.limits = gate.Limits{StallTimeout: 200 * time.Millisecond, MinRate: 10_000}
 	e := start(t, o)
 	w := e.dial(t, http2.Setting{ID: http2.SettingInitialWindowSize, Val: 0})
@@ -283,7 +283,7 @@ func TestStalledWindowsResetParkedHits(t *testing.T) {
 func TestPendingOutputIsBounded(t *testing.T) {
 	o := cachedSetup(t, sizedOrigin)
 	e := start(t, o)
-	warm(t, e.h2cClient(), "/a-1000000")
+	warmCache(t, e.h2cClient(), "/a-1000000")
 	w := e.dial(t, http2.Setting{ID: http2.SettingInitialWindowSize, Val: 1 << 30})
 	w.send(func() error { return w.framer.WriteWindowUpdate(0, 1<<30) })
 	for i := range uint32(100) {
@@ -346,7 +346,7 @@ func TestSoakFloods(t *testing.T) {
 		readAll(w, r)
 	}
 	e := start(t, o)
-	warm(t, e.h2cClient(), "/good-10000")
+	warmCache(t, e.h2cClient(), "/good-10000")
 	var attackers sync.WaitGroup
 	stop := make(chan struct{})
 	for _, attack := range floods {

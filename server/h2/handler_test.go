@@ -88,7 +88,7 @@ func TestBodies(t *testing.T) {
 			done := make(chan error)
 			for range 4 {
 				go func() {
-					resp, err := c.Post(c.base+"/", "application/octet-stream", bytes.NewReader(sent))
+					resp, err := c.Post(c.baseURL+"/", "application/octet-stream", bytes.NewReader(sent))
 					if err == nil {
 						var got []byte
 						if got, err = io.ReadAll(resp.Body); err == nil && !bytes.Equal(got, sent) {

@@ -53,12 +53,12 @@ type testServer struct {
 	gate                   *gate.Gate
 	stats                  Stats
 	plainEngine, tlsEngine *Engine
-	http, https            string // addresses
+	httpAddr, httpsAddr    string // addresses
 	roots                  *x509.CertPool
 	log                    wiretest.LogBuffer
 	listeners              []net.Listener
 	goroutines             sync.WaitGroup
-	stop                   sync.Once
+	closeOnce              sync.Once
 }
 
 // start runs a test server until the test ends.
@@ -74,8 +74,8 @@ func start(t testing.TB, o setup) *testServer {
 	cert, roots := wiretest.Certificate(t)
 	e.roots = roots
 	config := &tls.Config{Certificates: []tls.Certificate{cert}, NextProtos: []string{"h2"}, DynamicRecordSizingDisabled: true}
-	e.plainEngine, e.http = e.listen("http", o.altSvc, nil)
-	e.tlsEngine, e.https = e.listen("https", o.altSvc, config)
+	e.plainEngine, e.httpAddr = e.listen("http", o.altSvc, nil)
+	e.tlsEngine, e.httpsAddr = e.listen("https", o.altSvc, config)
 	return e
 }
 
@@ -112,7 +112,7 @@ func (e *testServer) listen(scheme, altSvc string, config *tls.Config) (*Engine,
 
 // close aborts all connections and waits for their goroutines and exchanges to end.
 func (e *testServer) close() {
-	e.stop.Do(func() {
+	e.closeOnce.Do(func() {
 		for _, ln := range e.listeners {
 			_ = ln.Close()
 		}
@@ -128,15 +128,15 @@ func (e *testServer) close() {
 
 // client is an HTTP/2 client of a testServer.
 type client struct {
-	name string
-	base string // URL without a path
+	name    string
+	baseURL string // URL without a path
 	*http.Client
 }
 
 func (e *testServer) tlsClient() *client {
 	tr := &http.Transport{DisableCompression: true, ForceAttemptHTTP2: true, TLSClientConfig: &tls.Config{RootCAs: e.roots}}
 	e.t.Cleanup(tr.CloseIdleConnections)
-	return &client{"TLS", "https://" + e.https, plainClient(tr)}
+	return &client{"TLS", "https://" + e.httpsAddr, plainClient(tr)}
 }
 
 func (e *testServer) h2cClient() *client {
@@ -144,7 +144,7 @@ func (e *testServer) h2cClient() *client {
 	protocols.SetUnencryptedHTTP2(true)
 	tr := &http.Transport{DisableCompression: true, Protocols: &protocols}
 	e.t.Cleanup(tr.CloseIdleConnections)
-	return &client{"clear", "http://" + e.http, plainClient(tr)}
+	return &client{"clear", "http://" + e.httpAddr, plainClient(tr)}
 }
 
 func plainClient(tr http.RoundTripper) *http.Client {
@@ -161,7 +161,7 @@ func (e *testServer) runPlainAndTLS(t *testing.T, f func(t *testing.T, c *client
 
 func (c *client) request(t testing.TB, method, path string, body io.Reader) *http.Request {
 	t.Helper()
-	r, err := http.NewRequest(method, c.base+path, body)
+	r, err := http.NewRequest(method, c.baseURL+path, body)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -199,14 +199,14 @@ func runInSynctest(t *testing.T, o setup, f func(t *testing.T, e *testServer)) {
 
 // rawConn is a client connection that can send arbitrary frames.
 type rawConn struct {
-	t       testing.TB
-	nc      net.Conn
-	framer  *http2.Framer
-	enc     *hpack.Encoder
-	block   bytes.Buffer
-	fields  []hpack.HeaderField // from the last header block read
-	dec     *hpack.Decoder
-	usedIDs int // stream IDs returned by nextID so far
+	t           testing.TB
+	nc          net.Conn
+	framer      *http2.Framer
+	enc         *hpack.Encoder
+	headerBlock bytes.Buffer
+	fields      []hpack.HeaderField // from the last header block read
+	dec         *hpack.Decoder
+	usedIDs     int // stream IDs returned by nextID so far
 }
 
 // dial connects without TLS, and sends the preface and SETTINGS.
@@ -226,13 +226,13 @@ func (e *testServer) dial(t testing.TB, settings ...http2.Setting) *rawConn {
 func (e *testServer) dialWithoutPreface(t testing.TB) *rawConn {
 	t.Helper()
 	var nc net.Conn
-	if e.http == "" {
+	if e.httpAddr == "" {
 		ours, theirs := wiretest.Pair()
 		e.goroutines.Go(func() { e.plainEngine.ServeConn(theirs, nil) })
 		nc = ours
 	} else {
 		var err error
-		if nc, err = net.Dial("tcp", e.http); err != nil {
+		if nc, err = net.Dial("tcp", e.httpAddr); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -244,7 +244,7 @@ func newRawConn(t testing.TB, nc net.Conn) *rawConn {
 	_ = nc.SetDeadline(time.Now().Add(testTimeout))
 	w := &rawConn{t: t, nc: nc, framer: http2.NewFramer(nc, nc)}
 	w.framer.AllowIllegalReads, w.framer.AllowIllegalWrites = true, true
-	w.enc = hpack.NewEncoder(&w.block)
+	w.enc = hpack.NewEncoder(&w.headerBlock)
 	w.dec = hpack.NewDecoder(4096, func(f hpack.HeaderField) { w.fields = append(w.fields, f) })
 	return w
 }
@@ -259,11 +259,11 @@ func (w *rawConn) send(f func() error) {
 
 // encode returns a header block of names and values.
 func (w *rawConn) encode(pairs ...string) []byte {
-	w.block.Reset()
+	w.headerBlock.Reset()
 	for i := 0; i < len(pairs); i += 2 {
 		_ = w.enc.WriteField(hpack.HeaderField{Name: pairs[i], Value: pairs[i+1]}) // writing to a buffer cannot fail
 	}
-	return bytes.Clone(w.block.Bytes())
+	return bytes.Clone(w.headerBlock.Bytes())
 }
 
 // headers sends a header block.

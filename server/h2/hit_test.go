@@ -19,7 +19,7 @@ type batchClient struct {
 	nc           net.Conn
 	r            *bufio.Reader
 	nextStreamID uint32
-	blocks       [][]byte // header blocks that do not use the dynamic table
+	headerBlocks [][]byte // header blocks that do not use the dynamic table
 	out          []byte
 	buffer       []byte
 }
@@ -37,7 +37,7 @@ func newBatchClient(tb testing.TB, nc net.Conn, paths []string) *batchClient {
 			block = appendString(append(block, 0), f[0])
 			block = hpack.AppendHuffmanString(appendInteger(block, 0x80, 7, int(hpack.HuffmanEncodeLength(f[1]))), f[1])
 		}
-		b.blocks = append(b.blocks, block)
+		b.headerBlocks = append(b.headerBlocks, block)
 	}
 	hello := append([]byte(preface), appendHeader(nil, 6, kindSettings, 0, 0)...)
 	hello = appendSetting(hello, settingInitialWindow, 1<<30)
@@ -52,7 +52,7 @@ func newBatchClient(tb testing.TB, nc net.Conn, paths []string) *batchClient {
 func (b *batchClient) fetch(from, n int) (body int, err error) {
 	b.out = b.out[:0]
 	for i := range n {
-		block := b.blocks[(from+i)%len(b.blocks)]
+		block := b.headerBlocks[(from+i)%len(b.headerBlocks)]
 		b.out = append(appendHeader(b.out, len(block), kindHeaders, flagEndStream|flagEndHeaders, b.nextStreamID), block...)
 		b.nextStreamID += 2
 	}
@@ -84,7 +84,7 @@ func (b *batchClient) fetch(from, n int) (body int, err error) {
 }
 
 // warm requests each path until it is a cache hit.
-func warm(tb testing.TB, c *client, paths ...string) {
+func warmCache(tb testing.TB, c *client, paths ...string) {
 	tb.Helper()
 	for _, path := range paths {
 		eventually(tb, path+" in memory", func() bool {
@@ -112,8 +112,8 @@ func TestHitAllocatesNothing(t *testing.T) {
 	for _, test := range []struct{ paths, size, batch int }{{200, 1000, 20}, {200, 1000, 1}, {50, 100_000, 5}} {
 		e := start(t, cachedSetup(t, sizedOrigin))
 		paths := numberedPaths(test.paths, test.size)
-		warm(t, e.h2cClient(), paths...)
-		nc, err := net.Dial("tcp", e.http)
+		warmCache(t, e.h2cClient(), paths...)
+		nc, err := net.Dial("tcp", e.httpAddr)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -170,8 +170,8 @@ func BenchmarkHit(b *testing.B) {
 			o := cachedSetup(b, sizedOrigin)
 			o.limits.ConnectionRequests = 1e9
 			e := start(b, o)
-			warm(b, e.tlsClient(), paths...)
-			run(b, e.https, &tls.Config{RootCAs: e.roots})
+			warmCache(b, e.tlsClient(), paths...)
+			run(b, e.httpsAddr, &tls.Config{RootCAs: e.roots})
 		})
 		b.Run(fmt.Sprintf("%d/nethttp", size), func(b *testing.B) {
 			cert, roots := wiretest.Certificate(b)

@@ -214,7 +214,7 @@ func FuzzDecode(f *testing.F) {
 			}
 			live := 0
 			for j := 1; j <= d.count; j++ {
-				e := d.entries[(d.next-j)&(len(d.entries)-1)]
+				e := d.entries[(d.nextEntryIndex-j)&(len(d.entries)-1)]
 				name := int(e.nameLen)
 				if e.staticNameIndex != 0 {
 					name = len(staticTable[e.staticNameIndex-1].Name)

@@ -56,9 +56,9 @@ func (c *conn) pendingBytes() int {
 // batchBytes returns the size of the next write, and adjusts the kernel's limit on unsent bytes.
 func (c *conn) batchBytes() int {
 	if c.cachedBatchBytes == 0 {
-		n := min(max(c.queue.BytesSendableWithin(batchTime), minKernelUnsentBytes), maxKernelUnsentBytes)
+		n := min(max(c.sendQueue.BytesSendableWithin(batchTime), minKernelUnsentBytes), maxKernelUnsentBytes)
 		n = 1 << (bits.Len(uint(n)) - 1) // a power of two holds whole frames and rarely changes
-		c.queue.LimitUnsent(n)
+		c.sendQueue.LimitUnsent(n)
 		c.cachedBatchBytes = min(n, maxInlineWriteBytes)
 	}
 	return c.cachedBatchBytes
@@ -96,7 +96,7 @@ func (c *conn) flush() {
 
 // needsWriter reports whether the output needs more than one inline write, and so a writer goroutine.
 func (c *conn) needsWriter() bool {
-	return c.pendingBytes() > maxInlineWriteBytes+2*frameBytesMax || c.schedule.mask != 0 && c.sendWindow > 0
+	return c.pendingBytes() > maxInlineWriteBytes+2*frameBytesMax || c.schedule.urgencyMask != 0 && c.sendWindow > 0
 }
 
 // writeAll runs in the writer goroutine until no output is left.
@@ -159,7 +159,7 @@ func (c *conn) waitForSpace() bool {
 
 // frameData appends DATA frames for the scheduled streams, while flow control and the batch size allow.
 func (c *conn) frameData() {
-	for c.sendWindow > 0 && c.schedule.mask != 0 && c.batchSpace(1) > 0 {
+	for c.sendWindow > 0 && c.schedule.urgencyMask != 0 && c.batchSpace(1) > 0 {
 		s := c.schedule.next()
 		n := int(min(int64(len(s.data)), frameBytesMax, s.sendWindow, c.sendWindow))
 		end := s.dataEndsStream && n == len(s.data)

@@ -12,7 +12,7 @@ const numUrgencyLevels = 8
 // schedule holds the streams that have data to send and an open send window.
 type schedule struct {
 	// mask has a bit set for each urgency with a scheduled stream.
-	mask uint8
+	urgencyMask uint8
 	// sequentialTurn alternates between the sequential and the incremental queue of an urgency.
 	sequentialTurn bool
 	queues         [numUrgencyLevels][2]queue // sequential, incremental
@@ -77,7 +77,7 @@ func (d *schedule) add(s *stream) {
 		return
 	}
 	s.scheduled = true
-	d.mask |= 1 << s.prio.Urgency
+	d.urgencyMask |= 1 << s.prio.Urgency
 	if s.prio.Sequential {
 		d.queue(s).insert(s)
 	} else {
@@ -92,18 +92,18 @@ func (d *schedule) remove(s *stream) {
 	s.scheduled = false
 	d.queue(s).remove(s)
 	if pair := &d.queues[s.prio.Urgency]; pair[0].first == nil && pair[1].first == nil {
-		d.mask &^= 1 << s.prio.Urgency
+		d.urgencyMask &^= 1 << s.prio.Urgency
 	}
 }
 
 // next returns the stream that sends the next frame, or nil. An incremental stream moves to the back of
 // its queue.
 func (d *schedule) next() *stream {
-	if d.mask == 0 {
+	if d.urgencyMask == 0 {
 		return nil
 	}
 	u := 0
-	for d.mask&(1<<u) == 0 {
+	for d.urgencyMask&(1<<u) == 0 {
 		u++
 	}
 	pair := &d.queues[u]
@@ -119,5 +119,5 @@ func (d *schedule) next() *stream {
 
 // hasStreamAtLeastAsUrgent reports whether a scheduled stream is at least as urgent as p.
 func (d *schedule) hasStreamAtLeastAsUrgent(p gate.Priority) bool {
-	return d.mask&(1<<(p.Urgency+1)-1) != 0
+	return d.urgencyMask&(1<<(p.Urgency+1)-1) != 0
 }

@@ -27,7 +27,7 @@ func TestPriorityOrder(t *testing.T) {
 	}
 	e := start(t, o)
 	stored := fmt.Sprintf("/a-%d", size)
-	warm(t, e.h2cClient(), stored, "/b-65535")
+	warmCache(t, e.h2cClient(), stored, "/b-65535")
 	update := func(id byte, value string) func(w *rawConn) {
 		return rawFrame(kindPriorityUpdate, 0, 0, append([]byte{0, 0, 0, id}, value...)...)
 	}

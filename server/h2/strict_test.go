@@ -288,5 +288,5 @@ func TestStrictProtocolValidation(t *testing.T) {
 
 // redial opens a new connection to the same server, without sending anything.
 func (w *rawConn) redial() *rawConn {
-	return (&testServer{t: w.t, http: w.nc.RemoteAddr().String()}).dialWithoutPreface(w.t)
+	return (&testServer{t: w.t, httpAddr: w.nc.RemoteAddr().String()}).dialWithoutPreface(w.t)
 }

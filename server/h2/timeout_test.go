@@ -283,7 +283,7 @@ func TestDrainLosesNothing(t *testing.T) {
 				if i == 20 {
 					started <- struct{}{}
 				}
-				resp, err := c.Get(c.base + "/")
+				resp, err := c.Get(c.baseURL + "/")
 				if err == nil {
 					_, err = io.Copy(io.Discard, resp.Body)
 					_ = resp.Body.Close()

@@ -18,7 +18,7 @@ func TestUrgentResponseOvertakesImages(t *testing.T) {
 	for _, size := range []int{15_000, 100_000, 500_000} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
 			e, image := start(t, cachedSetup(t, sizedOrigin)), fmt.Sprintf("/a-%d", size)
-			warm(t, e.h2cClient(), image, "/b-20000")
+			warmCache(t, e.h2cClient(), image, "/b-20000")
 			w := e.dialSlow(t)
 			for id := uint32(1); id < 201; id += 2 {
 				w.get(id, image, "priority", "u=5")
@@ -41,7 +41,7 @@ func (e *testServer) dialSlow(t *testing.T) *rawConn {
 	dialer := net.Dialer{Control: func(_, _ string, c syscall.RawConn) error {
 		return c.Control(func(fd uintptr) { _ = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF, 16<<10) })
 	}}
-	nc, err := dialer.Dial("tcp", e.http)
+	nc, err := dialer.Dial("tcp", e.httpAddr)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -160,7 +160,7 @@ func TestAllowedUniStreams(t *testing.T) {
 func TestSettings(t *testing.T) {
 	e := start(t, setup{})
 	c := newRawConn(t, e.dial())
-	got := c.settings()
+	got := c.readSettings()
 	for id, want := range map[uint64]uint64{settingTableCapacity: 0, settingBlockedStreams: 0, settingMaxFieldSectionSize: 32 << 10} {
 		if value, ok := got[id]; !ok || value != want {
 			t.Errorf("setting %#x is %d, %v, want %d", id, value, ok, want)
@@ -197,8 +197,8 @@ func TestResponseFormat(t *testing.T) {
 	}})
 	c := newRawConn(t, e.dial())
 	resp := c.sendRequest(getHeaders).response()
-	if len(resp.interim) != 1 || resp.interim[0][":status"] != "103" || resp.interim[0]["link"] == "" {
-		t.Errorf("informed %v", resp.interim)
+	if len(resp.interimHeaders) != 1 || resp.interimHeaders[0][":status"] != "103" || resp.interimHeaders[0]["link"] == "" {
+		t.Errorf("informed %v", resp.interimHeaders)
 	}
 	if resp.status() != "200" || resp.body != "body" || resp.trailer["sum"] != "1" {
 		t.Errorf("%+v", resp)
@@ -242,14 +242,14 @@ func TestContinue(t *testing.T) {
 		s.write(headersFrame(requestFields("POST", "/h/", message.Field{Name: "expect", Value: "100-continue"}, message.Field{Name: "content-length", Value: "4"})...))
 		if reads {
 			a := &response{}
-			if err := s.next(a); err != nil || len(a.interim) != 1 || a.interim[0][":status"] != "100" {
+			if err := s.readNextFrame(a); err != nil || len(a.interimHeaders) != 1 || a.interimHeaders[0][":status"] != "100" {
 				t.Fatalf("%+v, %v", a, err)
 			}
 			s.write(dataFrame("four"))
 			s.close()
 		}
 		resp := s.response()
-		if resp.status() != "200" || len(resp.interim) != 0 || strings.Contains(resp.body, `"four"`) != reads {
+		if resp.status() != "200" || len(resp.interimHeaders) != 0 || strings.Contains(resp.body, `"four"`) != reads {
 			t.Errorf("reads %v: %+v", reads, resp)
 		}
 	}

@@ -45,10 +45,10 @@ type conn struct {
 	extendedConnect     bool                 // extended CONNECT is offered
 	handshakeIncomplete bool                 // the handshake was incomplete at the last check
 	tls                 *tls.ConnectionState // the state at the last check; final after the handshake
-	control             *quic.SendStream     // the server's control stream
+	controlStream       *quic.SendStream     // the server's control stream
 	lastActive          atomic.Int64         // Unix nanoseconds of the last start or end of a request
 	ignoredCount        atomic.Int64
-	resets              atomic.Int64
+	resetCount          atomic.Int64
 	failed              atomic.Bool
 	peerMaxSectionSize  atomic.Uint64 // the client's SETTINGS_MAX_FIELD_SECTION_SIZE plus one; 0 if unset
 
@@ -58,9 +58,9 @@ type conn struct {
 
 	mu                sync.Mutex
 	nextID            quic.StreamID // the stream ID after the last accepted request; guarded by mu
-	requests          int64         // accepted so far; guarded by mu, like all fields below
+	requestCount      int64         // accepted so far; guarded by mu, like all fields below
 	activeRequests    int64         // requests in flight
-	phase             phase
+	drainPhase        drainPhase
 	openedDuringDrain bool // GOAWAY is deferred until the first request
 	timer             *time.Timer
 	closed            bool
@@ -69,10 +69,10 @@ type conn struct {
 	pendingPriorities map[quic.StreamID]gate.Priority
 }
 
-type phase uint8
+type drainPhase uint8
 
 const (
-	phaseServing phase = iota
+	phaseServing drainPhase = iota
 	phaseDraining
 	phaseFinal
 )
@@ -120,7 +120,7 @@ func (c *conn) openControl() error {
 	if err != nil {
 		return newConnectionError(codeStreamCreationError, "cannot open the control stream")
 	}
-	c.control = s
+	c.controlStream = s
 	var settings []byte
 	for _, pair := range [...][2]uint64{
 		{settingTableCapacity, 0},
@@ -140,9 +140,9 @@ func (c *conn) openControl() error {
 
 // writeControl writes to the control stream. quic-go buffers such small writes, so they never block on
 // flow control. An error means that the connection has ended, which is handled elsewhere.
-func (c *conn) writeControl(b []byte) { _, _ = c.control.Write(b) }
+func (c *conn) writeControl(b []byte) { _, _ = c.controlStream.Write(b) }
 
-func (c *conn) goaway(id quic.StreamID) {
+func (c *conn) sendGoaway(id quic.StreamID) {
 	b := quicvarint.Append([]byte{frameGoaway}, uint64(quicvarint.Len(uint64(id))))
 	c.writeControl(quicvarint.Append(b, uint64(id)))
 }
@@ -153,7 +153,7 @@ func (c *conn) serveStream(s *quic.Stream) {
 	c.lastActive.Store(now.UnixNano())
 	id := s.StreamID()
 	c.mu.Lock()
-	if c.phase == phaseFinal {
+	if c.drainPhase == phaseFinal {
 		c.mu.Unlock()
 		// The request was not processed, so the client may retry it (RFC 9114 5.2).
 		c.engine.stats.Rejected.Add(1)
@@ -162,9 +162,9 @@ func (c *conn) serveStream(s *quic.Stream) {
 		return
 	}
 	c.nextID = id + 4
-	c.requests++
+	c.requestCount++
 	c.activeRequests++
-	full, duringDrain := c.requests == int64(c.limits().ConnectionRequests), c.openedDuringDrain
+	full, duringDrain := c.requestCount == int64(c.limits().ConnectionRequests), c.openedDuringDrain
 	p, prioritised := c.pendingPriorities[id]
 	delete(c.pendingPriorities, id)
 	c.mu.Unlock()
@@ -174,7 +174,7 @@ func (c *conn) serveStream(s *quic.Stream) {
 	if full || duringDrain {
 		c.Drain()
 	}
-	r := c.engine.pool.Get().(*request)
+	r := c.engine.requestPool.Get().(*request)
 	r.begin(c, s, now)
 	if r.priorityUpdated = prioritised; prioritised {
 		r.head.Priority = p
@@ -189,7 +189,7 @@ func (c *conn) Drain() {
 	switch {
 	case c.timer == nil: // not serving yet
 		c.openedDuringDrain = true
-	case !c.closed && c.phase == phaseServing:
+	case !c.closed && c.drainPhase == phaseServing:
 		c.drainLocked()
 	}
 }
@@ -204,9 +204,9 @@ func (c *conn) Abort() {
 }
 
 func (c *conn) drainLocked() {
-	c.phase, c.openedDuringDrain = phaseDraining, false
+	c.drainPhase, c.openedDuringDrain = phaseDraining, false
 	c.timer.Reset(goawayGrace)
-	c.goaway(goawayMaxID)
+	c.sendGoaway(goawayMaxID)
 }
 
 // onTimer checks the idle timeout, or advances the shutdown to its next phase.
@@ -217,11 +217,11 @@ func (c *conn) onTimer() {
 	idleFor := time.Since(time.Unix(0, c.lastActive.Load()))
 	switch {
 	case c.closed:
-	case c.phase == phaseFinal:
+	case c.drainPhase == phaseFinal:
 		if c.activeRequests == 0 {
 			c.goroutines.Go(func() { c.close(codeNoError, "") })
 		}
-	case c.phase == phaseDraining:
+	case c.drainPhase == phaseDraining:
 		c.finalGoawayLocked(min(idleFor, goawayGrace)) // a late request must be rejected, not lost
 	case c.openedDuringDrain:
 		c.drainLocked()
@@ -237,8 +237,8 @@ func (c *conn) onTimer() {
 
 // finalGoawayLocked sends the final GOAWAY, after which new requests are rejected.
 func (c *conn) finalGoawayLocked(idleFor time.Duration) {
-	c.phase = phaseFinal
-	c.goaway(c.nextID)
+	c.drainPhase = phaseFinal
+	c.sendGoaway(c.nextID)
 	if c.activeRequests == 0 {
 		c.timer.Reset(max(lingerTime-idleFor, 0))
 	}
@@ -253,7 +253,7 @@ func (c *conn) finishRequest(id quic.StreamID, async bool) {
 		c.lastActive.Store(time.Now().UnixNano())
 		delete(c.asyncStreams, id)
 	}
-	if c.activeRequests == 0 && c.phase == phaseFinal && !c.closed {
+	if c.activeRequests == 0 && c.drainPhase == phaseFinal && !c.closed {
 		c.timer.Reset(lingerTime)
 	}
 }
@@ -281,7 +281,7 @@ func (c *conn) checkFlood(count *atomic.Int64, reason string) error {
 		return nil
 	}
 	c.mu.Lock()
-	requests := c.requests
+	requests := c.requestCount
 	c.mu.Unlock()
 	if n <= maxIgnoredFrames+ignoredFramesPerRequest*requests {
 		return nil
@@ -293,12 +293,12 @@ func (c *conn) checkFlood(count *atomic.Int64, reason string) error {
 // there are too many. A reset costs the client less than the server (like CVE-2023-44487 in HTTP/2).
 func (c *conn) countReset() error {
 	c.engine.stats.Resets.Add(1)
-	n := c.resets.Add(1)
+	n := c.resetCount.Add(1)
 	if n <= resetAllowance {
 		return nil
 	}
 	c.mu.Lock()
-	requests := c.requests
+	requests := c.requestCount
 	c.mu.Unlock()
 	if n <= requests/2 {
 		return nil

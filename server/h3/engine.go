@@ -39,8 +39,8 @@ type Engine struct {
 	listener *gate.Listener
 	stats    *Stats
 	// altSvc is the QPACK-encoded Alt-Svc header.
-	altSvc []byte
-	pool   sync.Pool // of *request
+	altSvc      []byte
+	requestPool sync.Pool // of *request
 }
 
 // New returns an engine for a listener. It starts no goroutines.
@@ -49,7 +49,7 @@ func New(listener *gate.Listener, stats *Stats) *Engine {
 	if listener.AltSvc != "" {
 		e.altSvc = appendField(nil, "alt-svc", listener.AltSvc)
 	}
-	e.pool.New = func() any { return &request{input: input{buf: make([]byte, bufferBytes)}} }
+	e.requestPool.New = func() any { return &request{input: input{buf: make([]byte, bufferBytes)}} }
 	return e
 }
 

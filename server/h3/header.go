@@ -11,11 +11,11 @@ import (
 // readSection adds the fields of an encoded section to h, up to its limits. Strings
 // point into block and into text, which is returned for reuse.
 func readSection(block, text []byte, h *gate.Header) ([]byte, error) {
-	s := sectionDecoder{rest: block, decodedStrings: text[:0]}
+	s := sectionDecoder{unread: block, decodedStrings: text[:0]}
 	if err := s.readPrefix(); err != nil {
 		return s.decodedStrings, newConnectionError(codeDecompressionFailed, "invalid QPACK field section prefix")
 	}
-	for len(s.rest) > 0 && !h.TooLong {
+	for len(s.unread) > 0 && !h.TooLong {
 		name, value, err := s.next()
 		if err != nil {
 			return s.decodedStrings, newConnectionError(codeDecompressionFailed, "cannot decode the QPACK field section")

@@ -31,11 +31,11 @@ func (r *request) fitsHeaderLimit(at int) bool {
 	if limit == 0 || uint64(len(encoded))*maxExpansion < limit {
 		return true
 	}
-	size, s := uint64(0), sectionDecoder{rest: encoded}
+	size, s := uint64(0), sectionDecoder{unread: encoded}
 	if s.readPrefix() != nil {
 		return false
 	}
-	for len(s.rest) > 0 {
+	for len(s.unread) > 0 {
 		name, value, err := s.next()
 		if err != nil {
 			return false // cannot happen with our own encoding

@@ -21,7 +21,7 @@ import (
 func TestHeaderLimits(t *testing.T) {
 	e := start(t, setup{limits: gate.Limits{HeaderBytes: 2048, HeaderFields: 20}})
 	c := newRawConn(t, e.dial())
-	if got := c.settings()[settingMaxFieldSectionSize]; got != 2048 {
+	if got := c.readSettings()[settingMaxFieldSectionSize]; got != 2048 {
 		t.Errorf("SETTINGS_MAX_FIELD_SECTION_SIZE is %d", got)
 	}
 	many := func(n int) (fields []message.Field) {
@@ -108,7 +108,7 @@ func TestRequestsPerConnectionLimit(t *testing.T) {
 				t.Errorf("%+v", resp)
 			}
 		}
-		if first, second := c.goaway(), c.goaway(); first != goawayMaxID || second != 12 {
+		if first, second := c.readGoaway(), c.readGoaway(); first != goawayMaxID || second != 12 {
 			t.Errorf("GOAWAY %d, %d", first, second)
 		}
 		c.wantClosed(codeNoError)
@@ -139,7 +139,7 @@ func TestIdleTimeout(t *testing.T) {
 		e := start(t, setup{network: n, limits: gate.Limits{IdleTimeout: 500 * time.Millisecond}})
 		c := newRawConn(t, e.dial())
 		c.wantAlive()
-		if id := c.goaway(); id != 4 {
+		if id := c.readGoaway(); id != 4 {
 			t.Errorf("GOAWAY %d", id)
 		}
 		c.wantClosed(codeNoError)

@@ -20,7 +20,7 @@ func (c *conn) reprioritise(id quic.StreamID, value string) error {
 	p := gate.ParsePriority(value)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if id%4 != 0 || int64(id/4) >= c.requests+int64(limits.Streams)+priorityUpdateStreamSlack {
+	if id%4 != 0 || int64(id/4) >= c.requestCount+int64(limits.Streams)+priorityUpdateStreamSlack {
 		return newConnectionError(codeIDError, "PRIORITY_UPDATE for an invalid stream") // RFC 9218 7.2
 	}
 	if stream, ok := c.asyncStreams[id]; ok {

@@ -40,7 +40,7 @@ func TestPriorityOrder(t *testing.T) {
 					return headersFrame(getFields(tt.path, message.Field{Name: "priority", Value: priority})...)
 				}
 				slow := c.sendRequest(request(tt.first))
-				slow.head()
+				slow.readHeader()
 				fast := c.sendRequest(request(tt.second))
 				var got atomic.Int64
 				done := make(chan struct{})

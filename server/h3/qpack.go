@@ -18,18 +18,18 @@ var errQPACK = errors.New("h3: field section cannot be decoded")
 // sectionDecoder decodes the lines of one field section. The strings that it returns point into the
 // encoded section and into text.
 type sectionDecoder struct {
-	rest           []byte
+	unread         []byte
 	decodedStrings []byte // holds the decoded Huffman strings
 }
 
 // readPrefix reads the section's prefix (RFC 9204 4.5.1). Without a dynamic table, the Required Insert
 // Count must be 0. A negative base is invalid.
 func (s *sectionDecoder) readPrefix() error {
-	required, ok := s.integer(8)
-	if !ok || required != 0 || len(s.rest) == 0 || s.rest[0]&0x80 != 0 {
+	required, ok := s.readInteger(8)
+	if !ok || required != 0 || len(s.unread) == 0 || s.unread[0]&0x80 != 0 {
 		return errQPACK
 	}
-	if _, ok = s.integer(7); !ok {
+	if _, ok = s.readInteger(7); !ok {
 		return errQPACK
 	}
 	return nil
@@ -38,7 +38,7 @@ func (s *sectionDecoder) readPrefix() error {
 // next reads a field line. It must only be called while rest is not empty.
 func (s *sectionDecoder) next() (name, value string, err error) {
 	var ok bool
-	switch b := s.rest[0]; {
+	switch b := s.unread[0]; {
 	case b&0xc0 == 0xc0: // indexed, static
 		var f *entry
 		if f, ok = s.readStaticEntry(6); !ok {
@@ -52,20 +52,20 @@ func (s *sectionDecoder) next() (name, value string, err error) {
 		}
 		name = f.name
 	case b&0xe0 == 0x20: // literal with a literal name
-		if name, ok = s.string(3); !ok {
+		if name, ok = s.readString(3); !ok {
 			return "", "", errQPACK
 		}
 	default: // all other forms refer to the dynamic table
 		return "", "", errQPACK
 	}
-	if value, ok = s.string(7); !ok {
+	if value, ok = s.readString(7); !ok {
 		return "", "", errQPACK
 	}
 	return name, value, nil
 }
 
 func (s *sectionDecoder) readStaticEntry(bits uint) (*entry, bool) {
-	i, ok := s.integer(bits)
+	i, ok := s.readInteger(bits)
 	if !ok || i >= uint64(len(staticTable)) {
 		return nil, false
 	}
@@ -74,9 +74,9 @@ func (s *sectionDecoder) readStaticEntry(bits uint) (*entry, bool) {
 
 // integer reads a prefixed integer (RFC 9204 4.1.1). It accepts the 62 bits that the RFC requires, and
 // rejects larger values and excessive padding.
-func (s *sectionDecoder) integer(bits uint) (uint64, bool) {
-	n, used := readInteger(s.rest, bits)
-	s.rest = s.rest[max(used, 0):]
+func (s *sectionDecoder) readInteger(bits uint) (uint64, bool) {
+	n, used := readInteger(s.unread, bits)
+	s.unread = s.unread[max(used, 0):]
 	return n, used > 0
 }
 
@@ -113,17 +113,17 @@ func readInteger(b []byte, bits uint) (n uint64, used int) {
 
 // string reads a string literal. bits is the size of its length prefix, and the bit above the prefix is
 // the Huffman flag.
-func (s *sectionDecoder) string(bits uint) (string, bool) {
-	if len(s.rest) == 0 {
+func (s *sectionDecoder) readString(bits uint) (string, bool) {
+	if len(s.unread) == 0 {
 		return "", false
 	}
-	coded := s.rest[0]&(1<<bits) != 0
-	n, ok := s.integer(bits)
-	if !ok || n > uint64(len(s.rest)) {
+	coded := s.unread[0]&(1<<bits) != 0
+	n, ok := s.readInteger(bits)
+	if !ok || n > uint64(len(s.unread)) {
 		return "", false
 	}
-	raw := s.rest[:n]
-	s.rest = s.rest[n:]
+	raw := s.unread[:n]
+	s.unread = s.unread[n:]
 	if !coded {
 		return unsafeString(raw), true
 	}

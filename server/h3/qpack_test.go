@@ -14,11 +14,11 @@ import (
 
 // decodeSection decodes a field section into a list of fields.
 func decodeSection(b []byte) (got []message.Field, err error) {
-	s := sectionDecoder{rest: b}
+	s := sectionDecoder{unread: b}
 	if err := s.readPrefix(); err != nil {
 		return nil, err
 	}
-	for len(s.rest) > 0 {
+	for len(s.unread) > 0 {
 		name, value, err := s.next()
 		if err != nil {
 			return nil, err

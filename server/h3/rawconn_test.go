@@ -19,9 +19,9 @@ import (
 
 // rawConn is a client connection on which a test writes its own frames.
 type rawConn struct {
-	t       testing.TB
-	q       *quic.Conn
-	control *bufio.Reader // the server's control stream; nil until settings is called
+	t             testing.TB
+	q             *quic.Conn
+	controlStream *bufio.Reader // the server's control stream; nil until settings is called
 }
 
 func newRawConn(t testing.TB, q *quic.Conn) *rawConn { return &rawConn{t: t, q: q} }
@@ -34,18 +34,18 @@ func (c *rawConn) timeoutContext() context.Context {
 }
 
 // settings reads the server's SETTINGS and returns them.
-func (c *rawConn) settings() map[uint64]uint64 {
+func (c *rawConn) readSettings() map[uint64]uint64 {
 	c.t.Helper()
 	s, err := c.q.AcceptUniStream(c.timeoutContext())
 	if err != nil {
 		c.t.Fatal(err)
 	}
 	_ = s.SetReadDeadline(time.Now().Add(testTimeout))
-	c.control = bufio.NewReader(s)
-	if kind := c.varint(); kind != streamControl {
+	c.controlStream = bufio.NewReader(s)
+	if kind := c.readVarint(); kind != streamControl {
 		c.t.Fatalf("the first stream is of type %#x", kind)
 	}
-	kind, payload := c.frame()
+	kind, payload := c.readControlFrame()
 	if kind != frameSettings {
 		c.t.Fatalf("the control stream begins with %#x", kind)
 	}
@@ -62,9 +62,9 @@ func (c *rawConn) settings() map[uint64]uint64 {
 	return got
 }
 
-func (c *rawConn) varint() uint64 {
+func (c *rawConn) readVarint() uint64 {
 	c.t.Helper()
-	n, err := quicvarint.Read(c.control)
+	n, err := quicvarint.Read(c.controlStream)
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -72,23 +72,23 @@ func (c *rawConn) varint() uint64 {
 }
 
 // frame reads one frame from the server's control stream.
-func (c *rawConn) frame() (kind uint64, payload []byte) {
+func (c *rawConn) readControlFrame() (kind uint64, payload []byte) {
 	c.t.Helper()
-	kind = c.varint()
-	payload = make([]byte, c.varint())
-	if _, err := io.ReadFull(c.control, payload); err != nil {
+	kind = c.readVarint()
+	payload = make([]byte, c.readVarint())
+	if _, err := io.ReadFull(c.controlStream, payload); err != nil {
 		c.t.Fatal(err)
 	}
 	return kind, payload
 }
 
 // goaway reads the next GOAWAY.
-func (c *rawConn) goaway() uint64 {
+func (c *rawConn) readGoaway() uint64 {
 	c.t.Helper()
-	if c.control == nil {
-		c.settings()
+	if c.controlStream == nil {
+		c.readSettings()
 	}
-	kind, payload := c.frame()
+	kind, payload := c.readControlFrame()
 	id, n, err := quicvarint.Parse(payload)
 	if kind != frameGoaway || err != nil || n != len(payload) {
 		c.t.Fatalf("frame %#x with %x, want GOAWAY", kind, payload)
@@ -172,10 +172,10 @@ func (s *stream) close() { _ = s.Close() }
 
 // response is a decoded response.
 type response struct {
-	interim []map[string]string
-	header  map[string]string
-	body    string
-	trailer map[string]string
+	interimHeaders []map[string]string
+	header         map[string]string
+	body           string
+	trailer        map[string]string
 }
 
 func (a *response) status() string { return a.header[":status"] }
@@ -191,11 +191,11 @@ func (s *stream) response() *response {
 }
 
 // head reads up to the final header.
-func (s *stream) head() *response {
+func (s *stream) readHeader() *response {
 	s.t.Helper()
 	a := &response{}
 	for a.header == nil {
-		if err := s.next(a); err != nil {
+		if err := s.readNextFrame(a); err != nil {
 			s.t.Fatalf("stream %d: %v", s.StreamID(), err)
 		}
 	}
@@ -205,7 +205,7 @@ func (s *stream) head() *response {
 func (s *stream) read() (*response, error) {
 	a := &response{}
 	for {
-		if err := s.next(a); err != nil {
+		if err := s.readNextFrame(a); err != nil {
 			if err == io.EOF && a.header != nil {
 				err = nil
 			}
@@ -214,7 +214,7 @@ func (s *stream) read() (*response, error) {
 	}
 }
 
-func (s *stream) next(a *response) error {
+func (s *stream) readNextFrame(a *response) error {
 	kind, err := quicvarint.Read(s.in)
 	if err != nil {
 		return err
@@ -238,7 +238,7 @@ func (s *stream) next(a *response) error {
 		case a.header != nil:
 			a.trailer = fields
 		case strings.HasPrefix(fields[":status"], "1"):
-			a.interim = append(a.interim, fields)
+			a.interimHeaders = append(a.interimHeaders, fields)
 		default:
 			a.header = fields
 		}
@@ -248,12 +248,12 @@ func (s *stream) next(a *response) error {
 
 // decodeFields decodes a field section into a map.
 func decodeFields(b []byte) (map[string]string, error) {
-	s := sectionDecoder{rest: b}
+	s := sectionDecoder{unread: b}
 	if err := s.readPrefix(); err != nil {
 		return nil, err
 	}
 	fields := map[string]string{}
-	for len(s.rest) > 0 {
+	for len(s.unread) > 0 {
 		name, value, err := s.next()
 		if err != nil {
 			return nil, err

@@ -183,10 +183,10 @@ func TestDrain(t *testing.T) {
 		s.close()
 		wait(t, begun)
 		e.gate.Connections.Drain(false)
-		if id := c.goaway(); id != goawayMaxID {
+		if id := c.readGoaway(); id != goawayMaxID {
 			t.Errorf("first GOAWAY names %d", id)
 		}
-		if id := c.goaway(); id != 4 {
+		if id := c.readGoaway(); id != 4 {
 			t.Errorf("second GOAWAY names %d, want 4", id)
 		}
 		late := c.open()

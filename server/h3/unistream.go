@@ -134,7 +134,7 @@ func (s *controlState) readFrame(b *bufio.Reader, kind, length uint64, first boo
 	case frameSettings:
 		return s.conn.readSettings(s.payload)
 	case framePriorityRequest, framePriorityPush:
-		return s.priorityUpdate(kind)
+		return s.handlePriorityUpdate(kind)
 	}
 	return s.handleIDFrame(kind)
 }
@@ -178,7 +178,7 @@ func (s *controlState) handleIDFrame(kind uint64) error {
 	return s.conn.countIgnored() // the server never pushes, so these frames have no effect
 }
 
-func (s *controlState) priorityUpdate(kind uint64) error {
+func (s *controlState) handlePriorityUpdate(kind uint64) error {
 	id, n, err := quicvarint.Parse(s.payload)
 	if err != nil {
 		return newConnectionError(codeFrameError, "PRIORITY_UPDATE without an identifier")
