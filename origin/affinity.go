@@ -49,8 +49,8 @@ func (c *Config) validateAffinity(report func(path, problem string)) {
 func (c *call) applyAffinity() {
 	switch name := c.upstream.cfg.Affinity.Header; {
 	case c.hint.Prefer != "":
-	case c.cookie != nil:
-		c.hint.Prefer = c.upstream.endpointForTag(c.cookie.endpointTag)
+	case c.affinityCookie != nil:
+		c.hint.Prefer = c.upstream.endpointForTag(c.affinityCookie.endpointTag)
 	case name != "":
 		value := firstValue(c.fields, name)
 		if strings.EqualFold(name, "host") {
@@ -72,12 +72,12 @@ type affinityCookie struct {
 // serves it, the response carries a new cookie.
 func (up *upstream) followCookie(m message, scratch *any) (*http.Response, []Field, error) {
 	name, secure := up.cfg.Affinity.Cookie, false
-	m.cookie = new(affinityCookie)
+	m.affinityCookie = new(affinityCookie)
 	if r := client.FromContext(m.Context()); r != nil {
-		m.cookie.endpointTag, secure = r.AffinityCookie(name), r.Scheme == "https"
+		m.affinityCookie.endpointTag, secure = r.AffinityCookie(name), r.Scheme == "https"
 	}
 	resp, fields, err := up.retry(m, scratch)
-	if tag := endpointTag(m.cookie.servedBy); m.cookie.servedBy != "" && tag != m.cookie.endpointTag {
+	if tag := endpointTag(m.affinityCookie.servedBy); m.affinityCookie.servedBy != "" && tag != m.affinityCookie.endpointTag {
 		cookie := http.Cookie{Name: name, Value: tag, Path: "/", HttpOnly: true, Secure: secure, SameSite: http.SameSiteLaxMode}
 		if secure { // it is not a credential, and pages on other sites need it too
 			cookie.SameSite = http.SameSiteNoneMode

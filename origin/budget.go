@@ -47,7 +47,7 @@ func (b *budget) countRequest(now time.Time) {
 }
 
 // take spends one retry or hedged request, and reports whether the budget allowed it.
-func (b *budget) take(now time.Time) bool {
+func (b *budget) trySpend(now time.Time) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	s := b.currentBucket(now)

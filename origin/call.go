@@ -44,7 +44,7 @@ type call struct {
 	avoidBuf            [4]string // backing array for hint.Avoid
 	firstAttempt        attempt   // the first attempt; lease and h1 are its memory
 	lease               pool.Lease
-	h1                  h1Transaction
+	h1Storage           h1Transaction
 	scratch             *any // from Forward's caller; may be nil
 }
 
@@ -64,15 +64,15 @@ type attempt struct {
 
 func newCall(up *upstream, m message, scratch *any) *call {
 	r := m.Request
-	m.grpc = relay.IsGRPC(m.Method, firstValue(m.fields, "content-type"))
+	m.isGRPC = relay.IsGRPC(m.Method, firstValue(m.fields, "content-type"))
 	m.acceptsEvents = relay.AcceptsEvents(firstValue(m.fields, "accept")) && !m.hasHeader("range")
 	c := reuseCall(scratch)
 	c.upstream, c.message, c.resendable = up, m, m.idempotent()
 	c.hint.Avoid = c.avoidBuf[:0]
 	if r.Body != nil && r.Body != http.NoBody {
-		c.body = &replayBody{source: r.Body, max: smallBodyMax, readMayBlock: m.grpc}
+		c.body = &replayBody{source: r.Body, replayBytesMax: smallBodyMax, readMayBlock: m.isGRPC}
 		if c.resendable {
-			c.body.max = int(*up.cfg.Retries.BodyMax)
+			c.body.replayBytesMax = int(*up.cfg.Retries.BodyMax)
 		}
 	}
 	path, _, _ := strings.Cut(m.target, "?")
@@ -104,10 +104,10 @@ func reuseCall(scratch *any) *call {
 	if c == nil {
 		return &call{scratch: scratch}
 	}
-	fields, stop := c.h1.fields[:0], c.h1.interruptFunc
+	fields, stop := c.h1Storage.fields[:0], c.h1Storage.interruptFunc
 	clear(fields[:cap(fields)])
 	*c = call{scratch: scratch}
-	c.h1.fields, c.h1.interruptFunc = fields, stop
+	c.h1Storage.fields, c.h1Storage.interruptFunc = fields, stop
 	return c
 }
 
@@ -119,7 +119,7 @@ func (c *call) isSoleAttempt(t *attempt) bool {
 // recycle puts the finished call into the caller's scratch for reuse, unless something may still refer
 // to it: a hedged attempt, an upload or a pending interrupt.
 func (c *call) recycle(t *attempt) {
-	if c.scratch != nil && c.isSoleAttempt(t) && c.h1.recyclable {
+	if c.scratch != nil && c.isSoleAttempt(t) && c.h1Storage.recyclable {
 		*c.scratch = c
 	}
 }
@@ -132,18 +132,18 @@ func (m *message) idempotent() bool {
 // retry sends m to the origin's endpoints until an attempt succeeds or no retry is allowed.
 func (up *upstream) retry(m message, scratch *any) (*http.Response, []Field, error) {
 	up.stats.Requests.Add(1)
-	m.host = cmp.Or(up.cfg.fixedHost(up.base), m.Host)
+	m.host = cmp.Or(up.cfg.fixedHost(up.baseURL), m.Host)
 	if !httpguts.ValidHostHeader(m.host) || strings.ContainsAny(m.host, "/?#@\\") {
 		closeBody(m.Request)
 		return nil, nil, up.countError(errorf(KindRequest, "%q is not a valid host", m.host))
 	}
-	m.host = cmp.Or(m.host, up.base.Host)
+	m.host = cmp.Or(m.host, up.baseURL.Host)
 	c := newCall(up, m, scratch)
 	if err := c.checkLongLivedLimit(); err != nil {
 		closeBody(m.Request)
 		return nil, nil, up.countError(err)
 	}
-	up.budget.countRequest(time.Now())
+	up.retryBudget.countRequest(time.Now())
 	if c.body != nil {
 		defer c.body.finish()
 		if err := c.bufferBody(); err != nil {
@@ -153,7 +153,7 @@ func (up *upstream) retry(m message, scratch *any) (*http.Response, []Field, err
 	for {
 		var t *attempt
 		if c.attempts == 0 && c.mayHedge() {
-			t = c.hedged()
+			t = c.attemptWithHedging()
 		} else if t = c.pickEndpoint(c.hint); t.err == nil {
 			c.attemptEndpoint(t)
 		}
@@ -261,7 +261,7 @@ func (c *call) attemptEndpoint(t *attempt) {
 		out.Body = c.body.reader()
 	}
 	if c.isSoleAttempt(t) {
-		out.h1 = &c.h1
+		out.h1Storage = &c.h1Storage
 	}
 	t.resp, t.fields, t.err = c.upstream.endpoints.get(t.lease.Address()).selectProtocol(out)
 	now := time.Now()
@@ -309,7 +309,7 @@ var badResponseKinds = []Kind{KindProtocol, KindHeaderSize, KindTransferCoding, 
 // counts as 503.
 func (c *call) isFailureStatus(resp *http.Response) bool {
 	status := resp.StatusCode
-	if c.grpc && relay.ParseCode(resp.Header.Get("Grpc-Status")) == relay.Unavailable {
+	if c.isGRPC && relay.ParseCode(resp.Header.Get("Grpc-Status")) == relay.Unavailable {
 		status = http.StatusServiceUnavailable
 	}
 	return slices.Contains(c.upstream.cfg.Retries.Statuses, status)
@@ -352,7 +352,7 @@ func (c *call) shouldRetry(t *attempt) (wait time.Duration, ok bool) {
 		stats.RetriesRefused[RefusedBody].Add(1)
 	case c.attempts > *cfg.Max, reason != RetryConnect && resend.Forbidden(c.Context()):
 		stats.RetriesRefused[RefusedMax].Add(1)
-	case !c.upstream.budget.take(time.Now()):
+	case !c.upstream.retryBudget.trySpend(time.Now()):
 		stats.RetriesRefused[RefusedBudget].Add(1)
 	default:
 		stats.Retries[reason].Add(1)
@@ -411,8 +411,8 @@ func (c *call) finalResult(t *attempt) (*http.Response, []Field, error) {
 	}
 	t.resp.Request = c.Request
 	c.tagSession(t)
-	if c.cookie != nil && c.succeeded(t) {
-		c.cookie.servedBy = t.lease.Address()
+	if c.affinityCookie != nil && c.succeeded(t) {
+		c.affinityCookie.servedBy = t.lease.Address()
 	}
 	t.wrapBody(c)
 	return t.resp, t.fields, nil

@@ -272,7 +272,7 @@ func TestBudget(t *testing.T) {
 		b := new(budget)
 		b.configure(20, 10)
 		spend := func() (n int) {
-			for b.take(time.Now()) {
+			for b.trySpend(time.Now()) {
 				n++
 			}
 			return n
@@ -281,7 +281,7 @@ func TestBudget(t *testing.T) {
 		for range 30 { // 100 requests a second for 30 s, all fail
 			for range 100 {
 				b.countRequest(time.Now())
-				b.take(time.Now())
+				b.trySpend(time.Now())
 			}
 			time.Sleep(time.Second)
 		}

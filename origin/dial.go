@@ -60,7 +60,7 @@ func (d *dialer) dialTLS(ctx context.Context, client string, protocols ...string
 	config := d.upstream.tls.Clone()
 	config.NextProtos = protocols
 	if config.ServerName == "" {
-		config.ServerName = d.upstream.base.Hostname()
+		config.ServerName = d.upstream.baseURL.Hostname()
 	}
 	c := tls.Client(tcp, config)
 	timeoutCtx := ctx

@@ -25,7 +25,7 @@ type endpoint struct {
 	dialer        *dialer
 	h1            *h1Client
 	h2            *h2Client
-	grpc          *h2Client // uses separate connections, which are pinged less often
+	grpcClient    *h2Client // uses separate connections, which are pinged less often
 	tryH2C        bool      // try h2c for gRPC, although fixedProtocol is HTTP/1.1
 	fixedProtocol string    // follows from the configuration; "" if negotiated by ALPN
 
@@ -53,13 +53,13 @@ func newEndpoint(up *upstream, address string) *endpoint {
 		dialer: &dialer{upstream: up, address: address}, fixedProtocol: up.cfg.Protocol,
 		probeLock: make(chan struct{}, 1), spareH2Conn: make(chan spareConn, 1),
 	}
-	if e.fixedProtocol == "" && (up.base.Scheme == "http" || up.cfg.ProxyProtocol != "") {
+	if e.fixedProtocol == "" && (up.baseURL.Scheme == "http" || up.cfg.ProxyProtocol != "") {
 		e.fixedProtocol, e.tryH2C = protocolH1, up.cfg.ProxyProtocol == ""
 	}
-	e.h1 = newH1Client(&up.cfg, up.base, up.stats, e.dialH1)
+	e.h1 = newH1Client(&up.cfg, up.baseURL, up.stats, e.dialH1)
 	e.h1.address, e.h1.logins = address, &up.endpoints.logins
 	e.h2 = newH2Client(up, e.dialer, e.dialH2, h2PingInterval)
-	e.grpc = newH2Client(up, e.dialer, e.dialH2, grpcPingInterval)
+	e.grpcClient = newH2Client(up, e.dialer, e.dialH2, grpcPingInterval)
 	return e
 }
 
@@ -68,7 +68,7 @@ func newEndpoint(up *upstream, address string) *endpoint {
 func (e *endpoint) retire() {
 	e.h1.retire()
 	e.h2.retire()
-	e.grpc.retire()
+	e.grpcClient.retire()
 	select {
 	case c := <-e.spareH2Conn:
 		_ = c.Close() // never used
@@ -87,7 +87,7 @@ func (e *endpoint) selectProtocol(m message) (*http.Response, []Field, error) {
 		closeBody(r)
 		return nil, nil, markUnsent(err)
 	}
-	if m.grpc && e.tryH2C && !m.hasHeader("upgrade") {
+	if m.isGRPC && e.tryH2C && !m.hasHeader("upgrade") {
 		return e.selectH2C(m)
 	}
 	// HTTP/2 has no Upgrade (RFC 9113 8.2.2). Its connections are also shared among clients, which
@@ -108,8 +108,8 @@ func (e *endpoint) selectProtocol(m message) (*http.Response, []Field, error) {
 		return e.uploadH1(m)
 	}
 	h2 := e.h2
-	if m.grpc {
-		h2 = e.grpc
+	if m.isGRPC {
+		h2 = e.grpcClient
 	}
 	resp, err := h2.openStream(m)
 	if errors.Is(err, errNotH2) && (r.Body == nil || r.Body == http.NoBody) {
@@ -176,7 +176,7 @@ func (e *endpoint) adoptConn(c net.Conn, protocol string) {
 func (e *endpoint) dialH1(ctx context.Context, client string) (*h1Conn, error) {
 	var nc net.Conn
 	var err error
-	if e.dialer.upstream.base.Scheme == "https" {
+	if e.dialer.upstream.baseURL.Scheme == "https" {
 		nc, err = e.dialer.dialTLS(ctx, client, protocolH1)
 	} else {
 		nc, err = e.dialer.dialTCP(ctx, client)

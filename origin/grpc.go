@@ -38,7 +38,7 @@ func (e *endpoint) selectH2C(m message) (*http.Response, []Field, error) {
 			return e.h1.useConnection(m)
 		}
 	}
-	resp, err := e.grpc.openStream(m)
+	resp, err := e.grpcClient.openStream(m)
 	if _, reset := errors.AsType[*relay.Status](err); isEndpointFault(err) && !reset && !contextDone(m.Context()) {
 		e.speaksH2.Store(false) // another server may have taken the address
 	}

@@ -79,32 +79,32 @@ func (c *h1Client) retire() { c.pool.retire() }
 
 // h1Transaction is one request and its response. It is also the response body.
 type h1Transaction struct {
-	client        *h1Client
-	request       message
-	connRequest   h1ConnRequest
-	start         time.Time
-	deadline      time.Time // for the whole transaction; zero for none
-	resp          http.Response
-	fields        []Field // the response headers
-	buf           *h1Buffer
-	in            []byte // buf.in, or a larger buffer for a long header
-	r, w          int    // in[r:w] is read but not yet consumed
-	head          wire.Response
-	upload        *h1Upload // nil if out holds the whole request
-	stopAfterFunc func() bool
-	watcher       watchableContext // used instead of stopAfterFunc if the context supports it
-	interruptFunc func()           // x.interrupt, bound once
-	recyclable    bool             // finished, and no other goroutine refers to it
+	client            *h1Client
+	request           message
+	connRequest       h1ConnRequest
+	start             time.Time
+	deadline          time.Time // for the whole transaction; zero for none
+	resp              http.Response
+	fields            []Field // the response headers
+	buf               *h1Buffer
+	in                []byte // buf.in, or a larger buffer for a long header
+	readPos, writePos int    // in[r:w] is read but not yet consumed
+	head              wire.Response
+	upload            *h1Upload // nil if out holds the whole request
+	stopAfterFunc     func() bool
+	watchedCtx        watchableContext // used instead of stopAfterFunc if the context supports it
+	interruptFunc     func()           // x.interrupt, bound once
+	recyclable        bool             // finished, and no other goroutine refers to it
 
 	longLived           bool // the stall timeout does not apply to reads
 	exemptFromConnLimit bool // the connection no longer counts toward the pool's limit
 
-	readMu    sync.Mutex // held by Read; guards the fields below
-	framing   int64      // the result of wire.Response.Body
-	remaining int64      // unread bytes of a body with Content-Length
-	chunks    wire.ChunkDecoder
-	err       error // sticky
-	closed    atomic.Bool
+	readMu        sync.Mutex // held by Read; guards the fields below
+	framing       int64      // the result of wire.Response.Body
+	bodyBytesLeft int64      // unread bytes of a body with Content-Length
+	chunks        wire.ChunkDecoder
+	err           error // sticky
+	closed        atomic.Bool
 
 	mu            sync.Mutex // guards the fields below; held only briefly
 	conn          *h1Conn
@@ -137,7 +137,7 @@ func (c *h1Client) useConnection(m message) (*http.Response, []Field, error) {
 			return &x.resp, x.fields, nil
 		}
 		stale := errors.Is(err, errIdleConnClosed)
-		retry := stale || reused && x.w == 0 && isConnClosed(err) && x.upload == nil && bodyLength(x.request.Request) == 0 && x.request.replayable()
+		retry := stale || reused && x.writePos == 0 && isConnClosed(err) && x.upload == nil && bodyLength(x.request.Request) == 0 && x.request.replayable()
 		if retry && replays < replaysMax && x.releaseConn(false) {
 			mustDial = replays > 0 || !stale // the other idle connections are probably closed too
 			if !stale {
@@ -155,7 +155,7 @@ func (c *h1Client) useConnection(m message) (*http.Response, []Field, error) {
 
 // begin starts a transaction and encodes its request. It needs no connection yet.
 func (c *h1Client) begin(m *message) (*h1Transaction, error) {
-	x := m.h1
+	x := m.h1Storage
 	if x == nil {
 		x = new(h1Transaction)
 	}
@@ -248,14 +248,14 @@ type watchableContext interface {
 
 // watchContext arranges to interrupt the transaction when ctx ends.
 func (x *h1Transaction) watchContext(ctx context.Context) {
-	if x.stopAfterFunc != nil || x.watcher != nil || ctx.Done() == nil {
+	if x.stopAfterFunc != nil || x.watchedCtx != nil || ctx.Done() == nil {
 		return
 	}
 	if x.interruptFunc == nil {
 		x.interruptFunc = x.interrupt
 	}
 	if w, ok := ctx.(watchableContext); ok && w.Watch(x.interruptFunc) {
-		x.watcher = w
+		x.watchedCtx = w
 		return
 	}
 	x.stopAfterFunc = context.AfterFunc(ctx, x.interruptFunc)
@@ -265,8 +265,8 @@ func (x *h1Transaction) watchContext(ctx context.Context) {
 // transaction and never will.
 func (x *h1Transaction) stopWatchingContext() bool {
 	switch {
-	case x.watcher != nil:
-		return x.watcher.Unwatch()
+	case x.watchedCtx != nil:
+		return x.watchedCtx.Unwatch()
 	case x.stopAfterFunc != nil:
 		return x.stopAfterFunc()
 	}
@@ -291,25 +291,25 @@ func (x *h1Transaction) sendAndReadHeader(c *h1Conn) (sent int, err error) {
 		c.abort()
 	}
 	x.mu.Unlock()
-	x.r, x.w = 0, 0
+	x.readPos, x.writePos = 0, 0
 	now := time.Now() // not x.start: acquiring the connection may have taken time
 	c.setWriteTimeout(cfg.StallTimeout, now, x.deadline)
 	if x.upload == nil {
 		c.setReadTimeout(x.request.headerTimeout(cfg), now, x.deadline)
-		x.w, sent, err = c.writeThenRead(x.buf.out, x.in)
+		x.writePos, sent, err = c.writeThenRead(x.buf.out, x.in)
 	} else if c.reused && !c.isAlive() {
 		err = errIdleConnClosed
 	} else {
 		var limit time.Duration // no limit until the upload has ended
-		if x.request.grpc {     // a silent gRPC client must not hold the connection indefinitely
+		if x.request.isGRPC {   // a silent gRPC client must not hold the connection indefinitely
 			limit = cfg.HeaderTimeout
 		}
 		c.setReadTimeout(limit, now, x.deadline)
 		x.upload.start(c)
-		x.w, err = c.nc.Read(x.in)
+		x.writePos, err = c.netConn.Read(x.in)
 		sent = 1
 	}
-	if err != nil && x.w == 0 {
+	if err != nil && x.writePos == 0 {
 		return sent, err
 	}
 	return sent, x.readFinalHeader()
@@ -326,7 +326,7 @@ func (x *h1Transaction) releaseConn(reusable bool) bool {
 	if c == nil {
 		return uninterrupted
 	}
-	reusable = reusable && uninterrupted && (c.ownerAddress != "" || !c.pinned)
+	reusable = reusable && uninterrupted && (c.ownerAddress != "" || !c.pinnedToClient)
 	switch {
 	case x.exemptFromConnLimit && reusable && !c.isAborted():
 		x.client.pool.add(c)
@@ -385,7 +385,7 @@ func (x *h1Transaction) classifyError(err error) error {
 		if gotHeader {
 			return &Error{Kind: bodyKind(err), Err: err}
 		}
-		if x.w > 0 && (err == io.EOF || errors.Is(err, io.ErrUnexpectedEOF)) {
+		if x.writePos > 0 && (err == io.EOF || errors.Is(err, io.ErrUnexpectedEOF)) {
 			return errorf(KindProtocol, "the connection ended in the middle of the header: %w", err)
 		}
 		return &Error{Kind: headerKind(err), Err: err}

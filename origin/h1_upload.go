@@ -34,7 +34,7 @@ type h1Upload struct {
 	sendBody       chan bool
 	done           chan struct{}
 	started        bool
-	complete       bool // the whole request was sent; valid once done is closed
+	fullySent      bool // the whole request was sent; valid once done is closed
 	closeOnce      sync.Once
 }
 
@@ -79,13 +79,13 @@ func (u *h1Upload) finish(wait bool) bool {
 		defer timer.Stop()
 		select {
 		case <-u.done:
-			return u.complete
+			return u.fullySent
 		case <-timer.C:
 		}
 	}
 	select {
 	case <-u.done:
-		return u.complete
+		return u.fullySent
 	default:
 	}
 	u.transaction.interrupt() // unblocks a pending write
@@ -111,7 +111,7 @@ func (u *h1Upload) run(c *h1Conn, head []byte) {
 	defer close(u.done)
 	defer u.close()
 	err := u.send(c, head)
-	u.complete = err == nil
+	u.fullySent = err == nil
 	x := u.transaction
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -207,7 +207,7 @@ func (u *h1Upload) sendChunks(c *h1Conn, buf []byte) error {
 
 func (u *h1Upload) write(c *h1Conn, b []byte) error {
 	c.setWriteTimeout(u.transaction.client.cfg.StallTimeout, time.Now(), u.transaction.deadline)
-	if _, err := c.nc.Write(b); err != nil {
+	if _, err := c.netConn.Write(b); err != nil {
 		return fmt.Errorf("%w: %w", errWrite, err)
 	}
 	return nil

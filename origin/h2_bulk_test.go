@@ -92,7 +92,7 @@ func TestLargeUploadsUseHTTP1IfOffered(t *testing.T) {
 		want(t, "the next request", after, "HTTP/2.0 0")
 		want(t, "dialed", f.stats().ConnectionsDialed.Load(), tt.dialed)
 	}
-	if isLargeUpload(&message{Request: &http.Request{ContentLength: 1 << 30}, grpc: true}) || isLargeUpload(&message{Request: &http.Request{ContentLength: -1}}) {
+	if isLargeUpload(&message{Request: &http.Request{ContentLength: 1 << 30}, isGRPC: true}) || isLargeUpload(&message{Request: &http.Request{ContentLength: -1}}) {
 		t.Error("gRPC and other streams need HTTP/2")
 	}
 }

@@ -39,7 +39,7 @@ func newH2Client(up *upstream, dialer *dialer, secure func(context.Context) (net
 		},
 	}
 	return &h2Client{upstream: up, dialer: dialer, pool: h2Pool{maxConns: up.cfg.Connections, dialTimeout: up.cfg.DialTimeout, dial: func(ctx context.Context) (*http.ClientConn, error) {
-		return client.NewClientConn(ctx, up.base.Scheme, dialer.address)
+		return client.NewClientConn(ctx, up.baseURL.Scheme, dialer.address)
 	}}}
 }
 
@@ -65,7 +65,7 @@ func (s *h2Client) checkRequest(m *message) error {
 // openStream sends m on a new stream, with a timeout for each phase.
 func (s *h2Client) openStream(m message) (*http.Response, error) {
 	r := m.Request
-	u, err := targetURL(s.upstream.base, m.host, m.target)
+	u, err := targetURL(s.upstream.baseURL, m.host, m.target)
 	if err == nil {
 		err = s.checkRequest(&m)
 	}

@@ -62,7 +62,7 @@ func (p *h2Pool) get(ctx context.Context) (*h2Conn, error) {
 	if c, dial := p.tryReserve(); c != nil {
 		return c, nil
 	} else if dial {
-		return p.add(ctx, false)
+		return p.dialAndAdd(ctx, false)
 	}
 	wake := make(chan struct{}, 1)
 	wake <- struct{}{} // a stream may have become free just now
@@ -87,7 +87,7 @@ func (p *h2Pool) get(ctx context.Context) (*h2Conn, error) {
 		if c, dial := p.tryReserve(); c != nil {
 			return c, nil
 		} else if dial {
-			return p.add(ctx, false)
+			return p.dialAndAdd(ctx, false)
 		}
 	}
 }
@@ -158,13 +158,13 @@ func (p *h2Pool) ensureSpareConnLocked() {
 	p.dialing, p.cancelSpareDial = true, stop
 	go func() {
 		defer stop()
-		_, _ = p.add(ctx, true) // requests share the other connections meanwhile
+		_, _ = p.dialAndAdd(ctx, true) // requests share the other connections meanwhile
 		p.closeUnused()
 	}()
 }
 
 // add dials a connection, and reserves a stream on it unless it is a spare.
-func (p *h2Pool) add(ctx context.Context, spare bool) (*h2Conn, error) {
+func (p *h2Pool) dialAndAdd(ctx context.Context, spare bool) (*h2Conn, error) {
 	cc, err := p.dial(ctx)
 	var c *h2Conn
 	p.mu.Lock()

@@ -44,7 +44,7 @@ type h2Stream struct {
 
 	conn *h2Conn // set before the request is sent
 
-	grpc          bool
+	isGRPC        bool
 	headerTimeout time.Duration // 0 for a gRPC call, which has the client's deadline instead
 
 	mu             sync.Mutex
@@ -60,8 +60,8 @@ type h2Stream struct {
 
 func newH2Stream(s *h2Client, m *message) *h2Stream {
 	up, caller := s.upstream, m.Context()
-	x := &h2Stream{client: s, callerCtx: caller, start: time.Now(), waitingForConn: true, grpc: m.grpc}
-	if !m.grpc {
+	x := &h2Stream{client: s, callerCtx: caller, start: time.Now(), waitingForConn: true, isGRPC: m.isGRPC}
+	if !m.isGRPC {
 		x.headerTimeout = m.headerTimeout(&up.cfg)
 	}
 	x.ctx, x.cancel = context.WithCancelCause(caller)
@@ -206,7 +206,7 @@ func (x *h2Stream) handleHeader(resp *http.Response) error {
 // sharing theirs.
 func (x *h2Stream) markBulkTransfer() {
 	x.mu.Lock()
-	begins := !x.countedAsBulk && !x.ended && !x.grpc
+	begins := !x.countedAsBulk && !x.ended && !x.isGRPC
 	if begins {
 		x.countedAsBulk = true
 		x.conn.bulkStreams.Add(1)
@@ -240,7 +240,7 @@ func (x *h2Stream) classifyError(err error, inBody bool) error {
 	x.mu.Lock()
 	uploadErr, connected := x.uploadErr, x.connsUsed > 0
 	x.mu.Unlock()
-	if x.grpc {
+	if x.isGRPC {
 		err = withResetStatus(err)
 	}
 	var cause *Error

@@ -21,7 +21,7 @@ func (c *call) mayHedge() bool {
 }
 
 // hedged makes the first attempt and, if that is slow, a concurrent second one. It returns the better one.
-func (c *call) hedged() *attempt {
+func (c *call) attemptWithHedging() *attempt {
 	first := c.pickEndpoint(c.hint)
 	if first.err != nil {
 		return first
@@ -73,7 +73,7 @@ func (c *call) hedged() *attempt {
 // pickHedge starts the second attempt on another endpoint. It returns nil if there is none, or if the
 // budget is spent.
 func (c *call) pickHedge() *attempt {
-	if !c.upstream.budget.take(time.Now()) {
+	if !c.upstream.retryBudget.trySpend(time.Now()) {
 		c.upstream.stats.RetriesRefused[RefusedBudget].Add(1)
 		return nil
 	}
@@ -81,7 +81,7 @@ func (c *call) pickHedge() *attempt {
 	hint.StrictAvoid, hint.AvoidTrial = true, true // two concurrent breaker trials would prove nothing
 	t := c.pickEndpoint(hint)
 	if t.err != nil {
-		c.upstream.budget.refund(time.Now())
+		c.upstream.retryBudget.refund(time.Now())
 		return nil
 	}
 	t.makeCancelable()

@@ -14,7 +14,7 @@ import (
 // openDirectory sets up.files to the configured directory.
 func (up *upstream) openDirectory() (err error) {
 	cfg := &up.cfg
-	up.files, err = files.NewDirectory(files.Config{
+	up.directory, err = files.NewDirectory(files.Config{
 		Path: cfg.Directory, Index: cfg.Index, CacheControl: cfg.CacheControl, Dotfiles: cfg.Dotfiles, TriesPaths: len(cfg.Try) > 0,
 		Active: &up.stats.Active, Refused: &up.stats.FilesRefused,
 		ReadError: func(err error, changed bool) error {
@@ -36,7 +36,7 @@ func (up *upstream) serveDirectory(m *message) (*http.Response, []Field, error) 
 	if err := checkTarget(m.target); err != nil {
 		return nil, nil, up.countError(err)
 	}
-	resp, err := up.files.Serve(r, m.target, start)
+	resp, err := up.directory.Serve(r, m.target, start)
 	if err != nil {
 		return nil, nil, up.countError(&Error{Kind: KindInternal, Err: err})
 	}
@@ -46,10 +46,10 @@ func (up *upstream) serveDirectory(m *message) (*http.Response, []Field, error) 
 
 // ServePublished serves requests for the origin route.Published from sites, unless an
 // origin is configured under that name. Call it before the Transport is used.
-func (t *Transport) ServePublished(sites *publish.Sites) { t.sites = sites }
+func (t *Transport) ServePublished(sites *publish.Sites) { t.publishedSites = sites }
 
 func (t *Transport) isPublished(origin string) bool {
-	return origin == route.Published && t.sites != nil && (*t.upstreams.Load())[origin] == nil
+	return origin == route.Published && t.publishedSites != nil && (*t.upstreams.Load())[origin] == nil
 }
 
 func (t *Transport) servePublished(r *http.Request, target string, fields []Field, scratch *any) (*http.Response, []Field, error) {
@@ -59,7 +59,7 @@ func (t *Transport) servePublished(r *http.Request, target string, fields []Fiel
 	}
 	r = r.WithContext(r.Context())
 	r.Header = fieldsToHeader(fields)
-	resp, err := files.ServePublished(t.sites, r, target, func(err error) error {
+	resp, err := files.ServePublished(t.publishedSites, r, target, func(err error) error {
 		return errorf(KindResponseIncomplete, "reading a published file: %v", err)
 	})
 	if err != nil && !canceledError(r.Context()) {

@@ -45,7 +45,7 @@ func (up *upstream) relativeLocation(m *message, location string) string {
 	if !strings.HasPrefix(path, "/") {
 		path = "/" + path
 	}
-	if base := strings.TrimSuffix(up.base.EscapedPath(), "/"); base != "" {
+	if base := strings.TrimSuffix(up.baseURL.EscapedPath(), "/"); base != "" {
 		inside, ok := strings.CutPrefix(path, base)
 		if !ok || inside != "" && !strings.ContainsAny(inside[:1], "/?#") {
 			return location // outside the base path, so not reachable through edge
@@ -67,14 +67,14 @@ func (up *upstream) relativeLocation(m *message, location string) string {
 // that it receives.
 func (up *upstream) isOwnURL(m *message, u *url.URL) bool {
 	scheme := strings.ToLower(u.Scheme)
-	if scheme != up.base.Scheme && scheme != "" && scheme != firstValue(m.fields, "x-forwarded-proto") {
+	if scheme != up.baseURL.Scheme && scheme != "" && scheme != firstValue(m.fields, "x-forwarded-proto") {
 		return false
 	}
 	if scheme == "" {
-		scheme = up.base.Scheme
+		scheme = up.baseURL.Scheme
 	}
 	given, ok := authority.Parse(u.Host, scheme)
-	for _, host := range []string{up.base.Host, up.cfg.fixedHost(up.base)} {
+	for _, host := range []string{up.baseURL.Host, up.cfg.fixedHost(up.baseURL)} {
 		if own, ownOK := authority.Parse(host, scheme); ok && ownOK && own == given {
 			return true
 		}

@@ -52,14 +52,14 @@ func hasConnectionAuth(fields []Field, name string) bool {
 func (x *h1Transaction) trackLogin() {
 	c := x.conn
 	credentials := hasConnectionCredentials(x.request.fields)
-	if !c.pinned && (credentials || hasConnectionChallenge(x.fields)) {
-		c.ownerAddress, c.pinned = strings.Clone(x.request.RemoteAddr), true // the request's memory is reused
+	if !c.pinnedToClient && (credentials || hasConnectionChallenge(x.fields)) {
+		c.ownerAddress, c.pinnedToClient = strings.Clone(x.request.RemoteAddr), true // the request's memory is reused
 		x.client.pool.hasPinned.Store(true)
 		if c.ownerAddress != "" && x.client.logins != nil {
 			c.onClose = x.client.logins.register(c.ownerAddress, x.client.address)
 		}
 	}
-	if !c.pinned {
+	if !c.pinnedToClient {
 		return
 	}
 	c.loggedIn = c.loggedIn || credentials && x.head.Status != 401

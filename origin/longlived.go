@@ -59,7 +59,7 @@ func (l *LongLivedCounter) release(client uint64) {
 // checkLongLivedLimit refuses a gRPC call before it is sent if the limit is reached. It cannot be
 // refused after the response, because the call may have taken effect by then.
 func (c *call) checkLongLivedLimit() error {
-	if !c.grpc {
+	if !c.isGRPC {
 		return nil
 	}
 	count := &c.upstream.stats.Lasting
@@ -78,7 +78,7 @@ func (c *call) beginLongLived(t *attempt) error {
 		return nil
 	}
 	limit := c.upstream.cfg.Lasting
-	switch relay.KindOf(t.resp.StatusCode, t.headerValue("Content-Type"), c.grpc) {
+	switch relay.KindOf(t.resp.StatusCode, t.headerValue("Content-Type"), c.isGRPC) {
 	case 0:
 		return nil
 	case relay.GRPC:

@@ -27,13 +27,13 @@ type message struct {
 	// trustIdempotencyKey means that an Idempotency-Key header makes the request idempotent.
 	trustIdempotencyKey bool
 	// grpc marks a native gRPC call, and acceptsEvents a request that may get an event stream.
-	grpc, acceptsEvents bool
+	isGRPC, acceptsEvents bool
 	// cookie is nil unless affinity.cookie is configured.
-	cookie *affinityCookie
+	affinityCookie *affinityCookie
 	// on1xx receives 1xx responses. It may be nil.
 	on1xx func(status int, fields []Field)
 	// h1 is memory for an HTTP/1.1 transaction, or nil.
-	h1 *h1Transaction
+	h1Storage *h1Transaction
 }
 
 // hasHeader reports whether m has the named header, ignoring case.

@@ -21,8 +21,8 @@ const (
 )
 
 type replayBody struct {
-	source io.ReadCloser
-	max    int // size of the largest body that can be resent
+	source         io.ReadCloser
+	replayBytesMax int // size of the largest body that can be resent
 	// readMayBlock means that a read of the source may block indefinitely, so closing a reader must
 	// interrupt it.
 	readMayBlock bool
@@ -60,7 +60,7 @@ func (b *replayBody) reader() io.ReadCloser {
 func (b *replayBody) replayable() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return !b.overflowed && (b.err == nil || b.err == io.EOF) && (b.bytesRead <= int64(b.max) || !b.started)
+	return !b.overflowed && (b.err == nil || b.err == io.EOF) && (b.bytesRead <= int64(b.replayBytesMax) || !b.started)
 }
 
 // readAhead buffers a body of the given length, until its end or until originTotal reaches
@@ -129,7 +129,7 @@ func (b *replayBody) abort() {
 type bodyReader struct {
 	body    *replayBody
 	offset  int64
-	done    atomic.Bool
+	closed  atomic.Bool
 	reading atomic.Bool
 }
 
@@ -141,7 +141,7 @@ func (r *bodyReader) Read(p []byte) (int, error) {
 	defer b.mu.Unlock()
 	b.started = true
 	switch {
-	case r.done.Load():
+	case r.closed.Load():
 		return 0, errBodyInUse
 	case r.offset < b.bytesRead && b.overflowed:
 		return 0, errBodyNotReplayable
@@ -157,7 +157,7 @@ func (r *bodyReader) Read(p []byte) (int, error) {
 	r.offset = b.bytesRead
 	b.err = err
 	if !b.overflowed {
-		if b.overflowed = b.bytesRead > int64(b.max); b.overflowed {
+		if b.overflowed = b.bytesRead > int64(b.replayBytesMax); b.overflowed {
 			b.buf = nil
 			b.release()
 		} else {
@@ -170,7 +170,7 @@ func (r *bodyReader) Read(p []byte) (int, error) {
 // Close closes this reader. Other readers stay usable, unless it has to interrupt a blocked read of the
 // source (see readMayBlock).
 func (r *bodyReader) Close() error {
-	if !r.done.Swap(true) {
+	if !r.closed.Swap(true) {
 		if r.body.readMayBlock && r.reading.Load() {
 			r.body.abort()
 		}

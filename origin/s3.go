@@ -109,10 +109,10 @@ func (up *upstream) getObjectAtPath(m message, raw string) (*http.Response, []Fi
 }
 
 // bucketPrefix returns the path of the origin's URL in the form that is signed.
-func (up *upstream) bucketPrefix() string { return s3Escape(strings.TrimSuffix(up.base.Path, "/")) }
+func (up *upstream) bucketPrefix() string { return s3Escape(strings.TrimSuffix(up.baseURL.Path, "/")) }
 
 func (up *upstream) sendSigned(m message) (*http.Response, []Field, error) {
-	signed := up.cfg.S3.sign(up.pem.s3Secret, m.Method, up.cfg.fixedHost(up.base), up.bucketPrefix()+m.target, time.Now())
+	signed := up.cfg.S3.sign(up.pem.s3Secret, m.Method, up.cfg.fixedHost(up.baseURL), up.bucketPrefix()+m.target, time.Now())
 	for _, f := range m.fields {
 		if slices.Contains(BucketHeaders, f.Name) {
 			signed = append(signed, f)

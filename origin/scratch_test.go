@@ -37,7 +37,7 @@ func TestScratchReuse(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		size, value := (20-i)*700, strings.Repeat(string(rune('a'+i)), 60-3*i)
 		resp, fields := send(ctx, "GET", fmt.Sprintf("/_origin/respond?size=%d&header=X-V:%s&trailer=X-End:%d", size, value, i), nil)
-		if i > 0 && resp != &first.(*call).h1.resp {
+		if i > 0 && resp != &first.(*call).h1Storage.resp {
 			t.Fatal("it was not used again")
 		}
 		if scratch != nil {

@@ -24,10 +24,10 @@ import (
 
 // Transport sends requests to configured origins. Safe for concurrent use.
 type Transport struct {
-	log       *slog.Logger
-	upstreams atomic.Pointer[map[string]*upstream]
-	changed   chan struct{}  // wakes Run
-	sites     *publish.Sites // see ServePublished
+	log            *slog.Logger
+	upstreams      atomic.Pointer[map[string]*upstream]
+	originsChanged chan struct{}  // wakes Run
+	publishedSites *publish.Sites // see ServePublished
 
 	mu     sync.Mutex // serializes Apply and Close
 	closed bool
@@ -39,7 +39,7 @@ func New(origins map[string]Config, log *slog.Logger) (*Transport, error) {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
-	t := &Transport{log: log, changed: make(chan struct{}, 1)}
+	t := &Transport{log: log, originsChanged: make(chan struct{}, 1)}
 	t.upstreams.Store(&map[string]*upstream{})
 	if err := t.Apply(origins); err != nil {
 		return nil, err
@@ -75,10 +75,10 @@ func (t *Transport) Apply(origins map[string]Config) error {
 		return errors.Join(problems...)
 	}
 	for name, up := range next {
-		if up == old[name] || up.files != nil {
+		if up == old[name] || up.directory != nil {
 			continue
 		}
-		up.budget.configure(up.cfg.Retries.Budget, up.cfg.Retries.BudgetMin)
+		up.retryBudget.configure(up.cfg.Retries.Budget, up.cfg.Retries.BudgetMin)
 		if err := up.pool.Apply(up.poolConfig()); err != nil {
 			return fmt.Errorf("origin %s: %w", name, err) // cannot happen after Validate
 		}
@@ -117,17 +117,17 @@ func reloadUpstream(old *upstream, cfg Config, log *slog.Logger) (*upstream, err
 		stats = old.stats
 	}
 	up, err := newUpstream(cfg, pem, stats)
-	if err != nil || up.files != nil {
+	if err != nil || up.directory != nil {
 		return up, err
 	}
 	up.log = log
-	if old != nil && old.files == nil {
-		if up.pool, up.budget, up.latencies = old.pool, old.budget, old.latencies; old.cfg.sameConnSettings(cfg) && old.pem.equal(&pem) {
+	if old != nil && old.directory == nil {
+		if up.pool, up.retryBudget, up.latencies = old.pool, old.retryBudget, old.latencies; old.cfg.sameConnSettings(cfg) && old.pem.equal(&pem) {
 			up.endpoints = old.endpoints
 		}
 		return up, nil
 	}
-	up.budget, up.latencies = new(budget), new(latencyWindow)
+	up.retryBudget, up.latencies = new(budget), new(latencyWindow)
 	up.pool, err = pool.New(up.poolConfig(), log)
 	return up, err
 }
@@ -202,14 +202,14 @@ func (t *Transport) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-t.changed:
+		case <-t.originsChanged:
 		}
 	}
 }
 
 func (t *Transport) wake() {
 	select {
-	case t.changed <- struct{}{}:
+	case t.originsChanged <- struct{}{}:
 	default:
 	}
 }
@@ -229,7 +229,7 @@ func (t *Transport) Pools() iter.Seq2[string, *pool.Pool] {
 // Local reports whether an origin is a directory or a published site on this machine.
 func (t *Transport) Local(origin string) bool {
 	up := (*t.upstreams.Load())[origin]
-	return up != nil && up.files != nil || t.isPublished(origin)
+	return up != nil && up.directory != nil || t.isPublished(origin)
 }
 
 // ReadOnly reports whether an origin is a directory, a bucket or a published site.
@@ -238,7 +238,7 @@ func (t *Transport) ReadOnly(origin string) bool {
 	return up != nil && up.readOnly() || t.isPublished(origin)
 }
 
-func (up *upstream) readOnly() bool { return up.files != nil || up.cfg.S3 != nil }
+func (up *upstream) readOnly() bool { return up.directory != nil || up.cfg.S3 != nil }
 
 // Stats yields the statistics of each configured origin, by name.
 func (t *Transport) Stats() iter.Seq2[string, *Stats] {
@@ -299,7 +299,7 @@ func (t *Transport) Forward(r *http.Request, origin, target string, fields []Fie
 // dispatch requests one target from the directory, bucket or server.
 func (up *upstream) dispatch(m message, scratch *any) (*http.Response, []Field, error) {
 	switch {
-	case up.files != nil:
+	case up.directory != nil:
 		return up.serveDirectory(&m)
 	case up.cfg.S3 != nil:
 		return moveHeaderToFields(up.getObject(m))

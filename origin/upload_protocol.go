@@ -22,7 +22,7 @@ const (
 
 // isLargeUpload reports whether a request is better sent over HTTP/1.1.
 func isLargeUpload(m *message) bool {
-	return !m.grpc && (m.ContentLength >= largeUploadBytesMin || len(m.TransferEncoding) > 0 || m.ContentLength < 0 && isPlainUpload(m))
+	return !m.isGRPC && (m.ContentLength >= largeUploadBytesMin || len(m.TransferEncoding) > 0 || m.ContentLength < 0 && isPlainUpload(m))
 }
 
 // isPlainUpload reports whether an HTTP/2 or HTTP/3 body of unknown length is a plain upload. Any other

@@ -82,7 +82,7 @@ func (p *Pool) isLastResort(now time.Time, hint *Hint, e *endpoint) bool {
 
 // bestTier returns the eligible endpoints with the lowest priority number. Called with mu held.
 func (p *Pool) bestTier(now time.Time, hint Hint, tryAll, lastResort bool) []*endpoint {
-	list, lowest := p.scratch[:0], math.MaxInt
+	list, lowest := p.candidateBuf[:0], math.MaxInt
 	for _, e := range p.endpoints {
 		if *e.spec.Weight == 0 || e.spec.Priority > lowest || slices.Contains(hint.Avoid, e.address) {
 			continue
@@ -100,7 +100,7 @@ func (p *Pool) bestTier(now time.Time, hint Hint, tryAll, lastResort bool) []*en
 		}
 		list = append(list, e)
 	}
-	p.scratch = list
+	p.candidateBuf = list
 	return list
 }
 

@@ -90,7 +90,7 @@ func (s *unresponsivePeriod) hasLasted(now time.Time, span time.Duration) bool {
 // recordOutcome passes the outcome of a request to the breaker of l's endpoint. Called with mu held.
 func (p *Pool) recordOutcome(now time.Time, l *Lease, o Outcome) {
 	e, cfg := l.endpoint, &p.cfg.Breaker
-	trial := l.trial || l.bypassedBreaker
+	trial := l.isBreakerTrial || l.bypassedBreaker
 	if !o.Failed || o.Answered {
 		e.unresponsive, e.lastResponse = unresponsivePeriod{}, now
 		if e.breaker.wasLastUsable || !o.Failed && e.breaker.state != breakerClosed && p.isLastUsable(e) { // no other endpoint is usable, and this one responds

@@ -18,12 +18,12 @@ type Lease struct {
 	endpoint        *endpoint
 	tier            int
 	user            User
-	trial           bool // counted in breaker.trialsInFlight; guarded by pool.mu
+	isBreakerTrial  bool // counted in breaker.trialsInFlight; guarded by pool.mu
 	bypassedBreaker bool // chosen despite its breaker, because the pool is trying all endpoints
-	observed        bool // Observe was called; guarded by pool.mu
+	outcomeReported bool // Observe was called; guarded by pool.mu
 	done            atomic.Bool
 	slotReleased    atomic.Bool
-	outages         outageCounts // the endpoint's counts when it was chosen
+	outagesAtPick   outageCounts // the endpoint's counts when it was chosen
 }
 
 // Address returns the endpoint's host and port.
@@ -55,8 +55,8 @@ func (l *Lease) State() LeaseState {
 		}
 	}
 	return LeaseState{
-		Trial: l.trial, Removed: e.removed || *e.spec.Weight == 0,
-		WentDown: e.outages.markedDown != l.outages.markedDown, BreakerOpened: e.outages.breakerOpened != l.outages.breakerOpened,
+		Trial: l.isBreakerTrial, Removed: e.removed || *e.spec.Weight == 0,
+		WentDown: e.outages.markedDown != l.outagesAtPick.markedDown, BreakerOpened: e.outages.breakerOpened != l.outagesAtPick.breakerOpened,
 	}
 }
 
@@ -64,7 +64,7 @@ func (l *Lease) State() LeaseState {
 // it now. l may have ended. The error is ErrQueueFull.
 func (l *Lease) Clone() (*Lease, error) {
 	p := l.pool
-	if !p.limit.tryAcquire(l.user) {
+	if !p.limiter.tryAcquire(l.user) {
 		return nil, ErrQueueFull
 	}
 	p.stats.Picks.Add(1)
@@ -72,7 +72,7 @@ func (l *Lease) Clone() (*Lease, error) {
 	defer p.mu.Unlock()
 	l.endpoint.picks++
 	l.endpoint.inflight++
-	return &Lease{pool: p, endpoint: l.endpoint, tier: l.tier, user: l.user, outages: l.outages}, nil
+	return &Lease{pool: p, endpoint: l.endpoint, tier: l.tier, user: l.user, outagesAtPick: l.outagesAtPick}, nil
 }
 
 // Outcome is the result of a request.
@@ -97,11 +97,11 @@ func (l *Lease) Observe(o Outcome) {
 	p.mu.Lock()
 	now := time.Now()
 	e := l.endpoint
-	if !l.observed || o.Failed {
+	if !l.outcomeReported || o.Failed {
 		e.latency.observe(now, o)
 	}
 	before := e.breaker.state
-	if l.trial {
+	if l.isBreakerTrial {
 		e.breaker.trialsInFlight--
 	}
 	if !o.Canceled {
@@ -112,11 +112,11 @@ func (l *Lease) Observe(o Outcome) {
 		} else {
 			e.consecutiveFailures = 0
 		}
-		if !l.observed || o.Failed {
+		if !l.outcomeReported || o.Failed {
 			p.recordOutcome(now, l, o)
 		}
 	}
-	l.trial, l.observed = false, true
+	l.isBreakerTrial, l.outcomeReported = false, true
 	after := e.breaker.state
 	if before != breakerClosed && after == breakerClosed {
 		e.slowStartBegan, e.generation = now, 0
@@ -137,9 +137,9 @@ func (l *Lease) Done() {
 	}
 	l.pool.mu.Lock()
 	l.endpoint.inflight--
-	if l.trial {
+	if l.isBreakerTrial {
 		l.endpoint.breaker.trialsInFlight--
-		l.trial = false
+		l.isBreakerTrial = false
 	}
 	l.pool.mu.Unlock()
 	l.ReleaseSlot()
@@ -149,7 +149,7 @@ func (l *Lease) Done() {
 // endpoint until Done.
 func (l *Lease) ReleaseSlot() {
 	if !l.slotReleased.Swap(true) {
-		l.pool.limit.releaseSlot(l.user)
+		l.pool.limiter.releaseSlot(l.user)
 	}
 }
 

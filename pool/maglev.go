@@ -99,7 +99,7 @@ type tableKey struct{ tier, beforeGeneration int }
 
 // maglevTable returns the table for key, and builds it if necessary. Called with mu held.
 func (p *Pool) maglevTable(key tableKey) *maglev {
-	if p.tables[key] == nil {
+	if p.maglevTables[key] == nil {
 		var members []*endpoint
 		for _, e := range p.endpoints {
 			if e.spec.Priority == key.tier && *e.spec.Weight > 0 && (key.beforeGeneration == 0 || e.generation < key.beforeGeneration) {
@@ -108,7 +108,7 @@ func (p *Pool) maglevTable(key tableKey) *maglev {
 		}
 		// The order of DNS answers must not matter.
 		slices.SortFunc(members, func(a, b *endpoint) int { return strings.Compare(a.address, b.address) })
-		p.tables[key] = newMaglev(members)
+		p.maglevTables[key] = newMaglev(members)
 	}
-	return p.tables[key]
+	return p.maglevTables[key]
 }

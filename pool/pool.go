@@ -36,23 +36,23 @@ import (
 
 // Pool holds the endpoints of one service. It is safe for concurrent use.
 type Pool struct {
-	log   *slog.Logger
-	limit concurrencyLimiter
-	stats Stats
+	log     *slog.Logger
+	limiter concurrencyLimiter
+	stats   Stats
 
-	mu          sync.Mutex
-	cfg         Config // with defaults
-	endpoints   []*endpoint
-	discovered  []Endpoint // the last good DNS result
-	readyClosed bool       // the first DNS lookup has ended, or discovery is off
-	lastLookup  lookupStatus
-	tables      map[tableKey]*maglev // emptied when the endpoints change
-	generation  int                  // counts those changes
-	scratch     []*endpoint
-	failingURLs failingURLs
+	mu             sync.Mutex
+	cfg            Config // with defaults
+	endpoints      []*endpoint
+	discovered     []Endpoint // the last good DNS result
+	dnsReadyClosed bool       // the first DNS lookup has ended, or discovery is off
+	lastLookup     lookupStatus
+	maglevTables   map[tableKey]*maglev // emptied when the endpoints change
+	generation     int                  // counts those changes
+	candidateBuf   []*endpoint
+	failingURLs    failingURLs
 
-	ready   chan struct{} // closed when Pick need not wait for DNS
-	changed chan struct{} // wakes Run when the endpoints or the configuration change
+	dnsReady chan struct{} // closed when Pick need not wait for DNS
+	changed  chan struct{} // wakes Run when the endpoints or the configuration change
 }
 
 // lookupStatus is the status of the last DNS lookup.
@@ -66,7 +66,7 @@ func New(cfg Config, log *slog.Logger) (*Pool, error) {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
-	p := &Pool{log: log, ready: make(chan struct{}), changed: make(chan struct{}, 1), failingURLs: failingURLs{}}
+	p := &Pool{log: log, dnsReady: make(chan struct{}), changed: make(chan struct{}, 1), failingURLs: failingURLs{}}
 	if err := p.Apply(cfg); err != nil {
 		return nil, err
 	}
@@ -82,7 +82,7 @@ func (p *Pool) Apply(cfg Config) error {
 		return errors.Join(problems...)
 	}
 	cfg = cfg.WithDefaults()
-	p.limit.apply(cfg.Concurrency, *cfg.Queue)
+	p.limiter.apply(cfg.Concurrency, *cfg.Queue)
 	p.mu.Lock()
 	first := p.cfg.Policy == ""
 	p.cfg = cfg
@@ -99,9 +99,9 @@ func (p *Pool) Apply(cfg Config) error {
 
 // markReady releases the callers that wait for the first DNS lookup. Called with mu held.
 func (p *Pool) markReady() {
-	if !p.readyClosed {
-		p.readyClosed = true
-		close(p.ready)
+	if !p.dnsReadyClosed {
+		p.dnsReadyClosed = true
+		close(p.dnsReady)
 	}
 }
 
@@ -166,7 +166,7 @@ func (p *Pool) rebuildEndpoints(slowStart bool) (gone []string) {
 		gone = append(gone, address)
 	}
 	p.endpoints = next
-	p.tables = map[tableKey]*maglev{}
+	p.maglevTables = map[tableKey]*maglev{}
 	p.scheduleFirstChecks()
 	return gone
 }
@@ -207,17 +207,17 @@ func (p *Pool) Run(ctx context.Context) error {
 
 // task is a goroutine that is restarted when its settings, summarised in key, change.
 type task struct {
-	key    string
-	run    func(context.Context)
-	cancel context.CancelFunc // nil while it is not running
+	settingsKey string
+	run         func(context.Context)
+	cancel      context.CancelFunc // nil while it is not running
 }
 
 func (t *task) restart(ctx context.Context, work *sync.WaitGroup, key string, wanted bool) {
-	if t.cancel != nil && t.key == key && wanted {
+	if t.cancel != nil && t.settingsKey == key && wanted {
 		return
 	}
 	t.stop()
-	t.key = key
+	t.settingsKey = key
 	if !wanted {
 		return
 	}
@@ -294,13 +294,13 @@ func (p *Pool) PickTo(ctx context.Context, hint Hint, l *Lease) error {
 	if err := p.awaitDNS(ctx); err != nil {
 		return err
 	}
-	if !p.limit.tryAcquire(hint.User) {
+	if !p.limiter.tryAcquire(hint.User) {
 		// Do not queue if no endpoint is usable anyway.
 		maxWait, err := p.checkAvailable(hint)
 		if err != nil {
 			return err
 		}
-		if err := p.limit.acquire(ctx, hint.User, maxWait, &p.stats); err != nil {
+		if err := p.limiter.acquire(ctx, hint.User, maxWait, &p.stats); err != nil {
 			return err
 		}
 	}
@@ -317,28 +317,28 @@ func (p *Pool) PickTo(ctx context.Context, hint Hint, l *Lease) error {
 		e, kind = p.choose(now, retry)
 	}
 	if e == nil {
-		p.limit.releaseSlot(hint.User)
+		p.limiter.releaseSlot(hint.User)
 		p.stats.Unavailable.Add(1)
 		return p.unavailableError(now)
 	}
 	p.stats.Picks.Add(1)
 	e.picks++
 	e.inflight++
-	*l = Lease{pool: p, endpoint: e, tier: e.spec.Priority, user: hint.User, trial: kind == pickTrial, bypassedBreaker: kind == pickForced, outages: e.outages}
+	*l = Lease{pool: p, endpoint: e, tier: e.spec.Priority, user: hint.User, isBreakerTrial: kind == pickTrial, bypassedBreaker: kind == pickForced, outagesAtPick: e.outages}
 	return nil
 }
 
 // awaitDNS waits for the first DNS lookup, for at most readyTimeout.
 func (p *Pool) awaitDNS(ctx context.Context) error {
 	select {
-	case <-p.ready:
+	case <-p.dnsReady:
 		return nil
 	default:
 	}
 	timeout := time.NewTimer(readyTimeout)
 	defer timeout.Stop()
 	select {
-	case <-p.ready:
+	case <-p.dnsReady:
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()

@@ -61,7 +61,7 @@ type State struct {
 
 // State returns a snapshot of the pool.
 func (p *Pool) State() State {
-	busy, waiting := p.limit.load()
+	busy, waiting := p.limiter.load()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()

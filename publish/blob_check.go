@@ -50,11 +50,11 @@ func (s *pieceSums) Write(p []byte) (int, error) {
 
 // blobReader reads a range of a blob.
 type blobReader struct {
-	blobs *blobs
-	hash  Hash
-	blob  *blob
-	sums  []uint32
-	file  *os.File
+	blobs          *blobs
+	hash           Hash
+	blob           *blob
+	pieceChecksums []uint32
+	file           *os.File
 
 	off, end int64  // the part of the range not yet loaded into piece
 	piece    []byte // verified bytes not yet returned
@@ -77,7 +77,7 @@ func (b *blobs) open(h Hash, off, n int64) (*blobReader, error) {
 		return nil, b.recordReadFailure(h, known, 0, err)
 	}
 	off = min(off, known.size)
-	r := &blobReader{blobs: b, hash: h, blob: known, sums: sums, file: f, off: off, end: off + min(n, known.size-off)}
+	r := &blobReader{blobs: b, hash: h, blob: known, pieceChecksums: sums, file: f, off: off, end: off + min(n, known.size-off)}
 	r.buf = make([]byte, min(known.size, pieceBytes))
 	if err = machine.AdmitOriginFile(f, &b.sites.stats.FilesRefused); err == nil {
 		err = r.nextPiece()
@@ -112,7 +112,7 @@ func (r *blobReader) nextPiece() error {
 	if err != nil && err != io.EOF {
 		return r.blobs.recordReadFailure(r.hash, r.blob, start, err)
 	}
-	if n < len(piece) || crc32.Checksum(piece, castagnoli) != r.sums[start/pieceBytes] {
+	if n < len(piece) || crc32.Checksum(piece, castagnoli) != r.pieceChecksums[start/pieceBytes] {
 		if err := r.blobs.verify(r.hash); err != nil {
 			return err
 		}
@@ -125,17 +125,17 @@ func (r *blobReader) nextPiece() error {
 
 // checksums returns the checksums of a blob's pieces. Concurrent first reads hash it once.
 func (b *blobs) checksums(h Hash, known *blob) ([]uint32, error) {
-	if sums := known.sums.Load(); sums != nil {
+	if sums := known.pieceChecksums.Load(); sums != nil {
 		return *sums, nil
 	}
 	known.hashMu.Lock()
 	defer known.hashMu.Unlock()
-	if known.sums.Load() == nil {
+	if known.pieceChecksums.Load() == nil {
 		if err := b.verifyLocked(h, known); err != nil {
 			return nil, err
 		}
 	}
-	return *known.sums.Load(), nil
+	return *known.pieceChecksums.Load(), nil
 }
 
 // verify reads a whole blob and checks its hash. After a failure the blob counts as missing.
@@ -173,7 +173,7 @@ func (b *blobs) verifyLocked(h Hash, known *blob) error {
 	if err != nil {
 		return b.recordReadFailure(h, known, n, err)
 	}
-	known.sums.Store(new(pieces.sums))
+	known.pieceChecksums.Store(new(pieces.sums))
 	known.readErrorOffset.Store(nil)
 	return nil
 }
@@ -183,7 +183,7 @@ func (b *blobs) recordReadFailure(h Hash, known *blob, off int64, err error) err
 	switch {
 	case err == errWrongHash || errors.Is(err, fs.ErrNotExist):
 		if b.dropIf(h, func(current *blob) bool { return current == known }) {
-			b.erase(h)
+			b.deleteDroppedFiles(h)
 			b.damageDetected.Store(true)
 			b.sites.stats.Damaged.Add(1)
 			b.sites.log.Error("publish: a stored file is damaged and was removed", "file", b.path(h), "err", err)

@@ -129,7 +129,7 @@ func TestDamagedBytesAreNotSentToPeers(t *testing.T) {
 			a.publish("large", large)
 			corrupt(t, a.blobFile(large), func(b []byte) []byte { copy(b[2*pieceBytes:], "WRONG BYTES"); return b })
 			var sent bytes.Buffer
-			if send(&sent, a.testSite().current.Load().live().Files[0].Hash); strings.Contains(sent.String(), "WRONG BYTES") {
+			if send(&sent, a.testSite().currentState.Load().live().Files[0].Hash); strings.Contains(sent.String(), "WRONG BYTES") {
 				t.Error("damaged bytes were sent")
 			}
 		}
@@ -145,7 +145,7 @@ func TestPublishingAgainRepairsAllNodes(t *testing.T) {
 			breakReads(t, n.blobFile("unreadable"))
 		}
 		site := nodes[0].testSite()
-		if hashes, err := site.MissingHashes(site.current.Load().live().Files); len(hashes) != 2 || err != nil {
+		if hashes, err := site.MissingHashes(site.currentState.Load().live().Files); len(hashes) != 2 || err != nil {
 			t.Errorf("%d files must be uploaded, %v", len(hashes), err)
 		}
 		nodes[0].publish("a", "damaged", "b", "unreadable")

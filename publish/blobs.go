@@ -49,7 +49,7 @@ type blob struct {
 	pinnedUntil time.Time // not collected before this time; guarded by blobs.mu
 
 	hashMu          sync.Mutex
-	sums            atomic.Pointer[[]uint32] // checksum per piece; nil until the hash is verified
+	pieceChecksums  atomic.Pointer[[]uint32] // checksum per piece; nil until the hash is verified
 	readErrorOffset atomic.Pointer[int64]    // the offset of a read error; nil if it is readable
 }
 
@@ -175,7 +175,7 @@ func (b *blobs) dropIf(h Hash, condition func(*blob) bool) bool {
 }
 
 // erase removes the files of dropped blobs. That can be slow, so no lock is held.
-func (b *blobs) erase(dropped ...Hash) {
+func (b *blobs) deleteDroppedFiles(dropped ...Hash) {
 	for _, h := range dropped {
 		b.remove(b.path(h) + droppedSuffix)
 	}
@@ -257,7 +257,7 @@ func (b *batch) write(content io.Reader, admit func() error) (File, error) {
 	if err == nil && !b.has(f) {
 		if err = admit(); err == nil {
 			written := &blob{size: f.Size, pinnedUntil: time.Now().Add(pinDuration)}
-			written.sums.Store(new(pieces.sums))
+			written.pieceChecksums.Store(new(pieces.sums))
 			b.pending[f.Hash] = pendingBlob{written, out.Name()}
 			b.bytes += f.Size
 			b.sites.stats.Bytes.Add(diskBytes(f.Size))

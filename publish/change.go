@@ -143,7 +143,7 @@ func (s *Site) verifyReusedBlobs(ctx context.Context, hashes []Hash) {
 
 // awaitCluster gives a node that has just started a moment to find its cluster.
 func (s *Sites) awaitCluster(ctx context.Context) {
-	<-s.joined
+	<-s.joinDone
 	for s.node.Cluster != nil && s.node.Cluster.Searching() && time.Since(s.openedAt) < 2*joinTimeout && pause(ctx, pollInterval) {
 	}
 }
@@ -152,11 +152,11 @@ func (s *Sites) awaitCluster(ctx context.Context) {
 func (s *Site) holdFiles(c *Change) (release func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.changes[c] = true
+	s.changesInProgress[c] = true
 	return func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		delete(s.changes, c)
+		delete(s.changesInProgress, c)
 	}
 }
 
@@ -197,7 +197,7 @@ func (s *Site) attemptChange(ctx context.Context, c *Change) (Receipt, error) {
 	if err != nil {
 		return Receipt{}, err
 	}
-	r := rollout{Site: s, change: c, next: next}
+	r := rollout{Site: s, change: c, nextState: next}
 	if err = r.stageAll(ctx); err == nil {
 		err = r.commit(base.head)
 	}
@@ -234,7 +234,7 @@ func (s *Site) AnnotateError(err error) error {
 }
 
 func (s *Site) annotateWithLiveVersion(err error) error {
-	if versions := s.current.Load().Versions; len(versions) > 0 {
+	if versions := s.currentState.Load().Versions; len(versions) > 0 {
 		return fmt.Errorf("version %s stays live: %w", versions[0].ID.Short(), err)
 	}
 	return fmt.Errorf("nothing was published: %w", err)

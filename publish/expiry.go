@@ -26,8 +26,8 @@ type previewUsage struct {
 	users, publishers int
 	// A publish takes several requests. Its files are kept until uploadEnd, or until the head differs
 	// from uploadBase.
-	uploadBase Head
-	uploadEnd  time.Time
+	headAtUploadStart Head
+	uploadEnd         time.Time
 }
 
 func (p *previewSet) expiry(changed int64) time.Time {
@@ -45,7 +45,7 @@ func (s *Site) expires(v *snapshot) time.Time {
 }
 
 func (s *Site) expired() bool { return s.IsPreview() && s.sites.previews.hasExpired(s.head().Time) }
-func (s *Site) isLive() bool  { return len(s.current.Load().Versions) > 0 && !s.expired() }
+func (s *Site) isLive() bool  { return len(s.currentState.Load().Versions) > 0 && !s.expired() }
 
 // Acquire returns the site to use for an upload, change or export. The site is not deleted until
 // release is called. Acquire fails if the action would exceed the maximum number of previews.
@@ -54,7 +54,7 @@ func (s *Site) Acquire(action Action) (_ *Site, release func(), _ error) {
 		return s, func() {}, nil
 	}
 	p := s.sites.previews
-	<-p.joined
+	<-p.joinDone
 	p.lifecycleMu.Lock()
 	defer p.lifecycleMu.Unlock()
 	if action == Publish {
@@ -99,7 +99,7 @@ func (p *previewSet) addUser(name string, publishing bool) (_ *Site, release fun
 	u := &site.usage
 	if u.users++; publishing {
 		u.publishers++
-		u.uploadBase = site.head()
+		u.headAtUploadStart = site.head()
 	}
 	return site, func() {
 		p.lifecycleMu.Lock()
@@ -118,7 +118,7 @@ func (s *Site) idle() bool {
 	defer s.mu.Unlock()
 	u, p := &s.usage, s.sites.previews
 	awaited := func(h Head) bool { return h.after(s.head()) && !p.hasExpired(h.Time) }
-	uploading := u.uploadBase == s.head() && time.Now().Before(u.uploadEnd) && len(s.blobs.hashes()) > 0
+	uploading := u.headAtUploadStart == s.head() && time.Now().Before(u.uploadEnd) && len(s.blobs.hashes()) > 0
 	return u.users == 0 && !s.maintenanceRunning && !uploading && !awaited(s.unavailableHead) && !slices.ContainsFunc(s.pendingHeads, awaited)
 }
 
@@ -158,7 +158,7 @@ func (p *previewSet) drop(site *Site) {
 		}
 	}
 	site.blobs.clearIndex()
-	if len(site.current.Load().Versions) > 0 {
+	if len(site.currentState.Load().Versions) > 0 {
 		p.stats.Expired.Add(1)
 		p.log.Info("publish: a preview has expired", "host", site.name)
 	}

@@ -27,7 +27,7 @@ type Export struct {
 
 // Export returns the version whose ID begins with prefix, or the live one for "".
 func (s *Site) Export(ctx context.Context, prefix string) (*Export, error) {
-	<-s.sites.joined
+	<-s.sites.joinDone
 	v, err := s.catchUp(ctx)
 	if err != nil && (prefix == "" || len(v.Versions) == 0) {
 		return nil, fail(ErrUnavailable, "cannot read the site's versions: %v", err)

@@ -48,8 +48,8 @@ type Found struct {
 	CatchAllFallback    bool // File is a catch-all page in place of a missing file of another type
 	DependsOnHost       bool // the result may differ between the site's host names
 
-	site *Site
-	live *manifest
+	site         *Site
+	liveManifest *manifest
 }
 
 // NotFoundDepth is the number of directory levels that can have their own 404 page.
@@ -72,7 +72,7 @@ type Request struct {
 
 // Find looks up a request in the site of a host.
 func (s *Sites) Find(ctx context.Context, host string, r Request) (Found, error) {
-	<-s.joined
+	<-s.joinDone
 	site, err := s.Site(host, false)
 	if err == nil && !site.exists() && !site.IsPreview() {
 		s.refreshHeads() // this node may be new
@@ -132,13 +132,13 @@ func (s *Site) find(ctx context.Context, r Request) (Found, error) {
 	if err != nil { // an outdated version is better than none, but must not be cached
 		found.Lifetime = 0
 	}
-	found.site, found.live = s, v.live()
+	found.site, found.liveManifest = s, v.live()
 	return found, nil
 }
 
 // isOnlyInStagedState reports whether a staged state has a path that the current one lacks.
 func (s *Site) isOnlyInStagedState(name string) bool {
-	current := s.current.Load()
+	current := s.currentState.Load()
 	if _, ok := current.resolve(name); ok {
 		return false
 	}
@@ -202,7 +202,7 @@ func (m *manifest) notFoundPage(r Request) File {
 }
 
 // Sibling returns the live version's file at File.Path plus suffix.
-func (f *Found) Sibling(suffix string) (File, bool) { return f.live.find(f.File.Path + suffix) }
+func (f *Found) Sibling(suffix string) (File, bool) { return f.liveManifest.find(f.File.Path + suffix) }
 
 // ReplacedFile returns the content with hash h that a path had in an earlier version, so that a
 // download in ranges can finish after a switch.

@@ -49,7 +49,7 @@ type testNode struct {
 	ctx                  context.Context
 	stop                 func()
 	draining             atomic.Bool  // the node's own view; peer.Draining is its peers' view
-	skew                 atomic.Int64 // clock skew in nanoseconds
+	clockSkew            atomic.Int64 // clock skew in nanoseconds
 	partition            atomic.Int32 // the side of a network partition that it is on
 	seesOnlyOwnPartition bool         // knows no node outside its partition; guarded by cluster.mu
 	announcedHead        Head         // guarded by cluster.mu
@@ -93,7 +93,7 @@ func (n *testNode) start() {
 	if err != nil {
 		t.Fatal(err)
 	}
-	sites.now = func() time.Time { return time.Now().Add(time.Duration(n.skew.Load())) }
+	sites.now = func() time.Time { return time.Now().Add(time.Duration(n.clockSkew.Load())) }
 	sites.Apply(n.cfg, n.cluster.hosts)
 	sites.SetRestrictions(func(name string) (restrictions string) {
 		n.withLock(func() { restrictions = n.restrictions[name] })
@@ -111,7 +111,7 @@ func (n *testNode) start() {
 		synctest.Wait()
 	}
 	t.Cleanup(n.stop)
-	<-sites.joined
+	<-sites.joinDone
 }
 
 func (n *testNode) Peers() (peers []Peer) {

@@ -30,7 +30,7 @@ func (s *Sites) KeptVersions(host string) (KeptVersions, bool) {
 	}
 	site.mu.Lock()
 	defer site.mu.Unlock()
-	v := site.current.Load()
+	v := site.currentState.Load()
 	return KeptVersions{site, v}, len(site.pendingHeads) == 0 && !site.unavailableHead.after(v.head) && !site.expired()
 }
 

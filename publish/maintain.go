@@ -55,7 +55,7 @@ func (s *Site) maintain(ctx context.Context) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	v := s.current.Load()
+	v := s.currentState.Load()
 	s.maintenanceRunning = false
 	s.missingFileCount.Store(int64(len(s.blobs.missingFiles(v.files()))))
 	if !s.maintainAt.IsZero() && (err != nil || s.missingFileCount.Load() > 0 || v.lacksManifests()) { // maintainAt is zero if the head has moved meanwhile
@@ -69,18 +69,18 @@ func (s *Site) setProblem(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err == nil {
-		s.problem = ""
+		s.maintenanceProblem = ""
 		return
 	}
-	if s.problem == "" {
+	if s.maintenanceProblem == "" {
 		s.sites.log.Warn("publish: a site is incomplete on this node", "host", s.name, "err", err)
 	}
-	s.problem = err.Error()
+	s.maintenanceProblem = err.Error()
 }
 
 // fetchMissingManifests retries loading the manifests that no reachable node had.
 func (s *Site) fetchMissingManifests(ctx context.Context) error {
-	v := s.current.Load()
+	v := s.currentState.Load()
 	if !v.lacksManifests() {
 		return nil
 	}
@@ -89,14 +89,14 @@ func (s *Site) fetchMissingManifests(ctx context.Context) error {
 	err := s.loadManifests(ctx, &next, "")
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.current.CompareAndSwap(v, &next)
+	s.currentState.CompareAndSwap(v, &next)
 	return err
 }
 
 // fetchAndSave copies the missing files of the current state, the live version's first, and saves the
 // state.
 func (s *Site) fetchAndSave(ctx context.Context) error {
-	v := s.current.Load()
+	v := s.currentState.Load()
 	if v.head == (Head{}) {
 		return nil
 	}
@@ -107,7 +107,7 @@ func (s *Site) fetchAndSave(ctx context.Context) error {
 	// Save the state even if some files are on no peer: this node may soon hold its last copy.
 	var saveErr error
 	s.diskMu.Lock()
-	if s.current.Load() == v {
+	if s.currentState.Load() == v {
 		saveErr = cmp.Or(s.save(v), s.storeIndexes(v)) // rewrite the indexes in case one is damaged
 	}
 	s.diskMu.Unlock()
@@ -126,7 +126,7 @@ func (s *Site) fetchAndSave(ctx context.Context) error {
 func (s *Site) saveIncomplete(v *snapshot, full bool) error {
 	s.diskMu.Lock()
 	defer s.diskMu.Unlock()
-	if s.current.Load() != v || len(s.savedState.Versions) == 0 || !full && !v.forgotSince(s.savedState) {
+	if s.currentState.Load() != v || len(s.savedState.Versions) == 0 || !full && !v.forgotSince(s.savedState) {
 		return nil
 	}
 	return s.save(v)
@@ -137,7 +137,7 @@ func (s *Site) saveIncomplete(v *snapshot, full bool) error {
 func (s *Site) updateCopyInProgress(v *snapshot, exhausted bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.current.Load() == v && (exhausted || !s.awaitsFiles(v)) {
+	if s.currentState.Load() == v && (exhausted || !s.awaitsFiles(v)) {
 		s.copyInProgress.Store(false)
 	}
 }

@@ -63,7 +63,7 @@ func TestMinorityDoesNotUndoConfirmedChanges(t *testing.T) {
 				a.publish("index.html", "zero", "logo.png", "logo")
 				a.publish("index.html", "one")
 				duringPartition(nodes, func() {
-					a.skew.Store(int64(-time.Hour))
+					a.clockSkew.Store(int64(-time.Hour))
 					a.publish("index.html", "two", "logo.png", "logo")
 					if c.change(Change{Action: action}).Converged {
 						t.Error("a minority has confirmed a change")

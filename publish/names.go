@@ -57,7 +57,7 @@ func (t *hostTable) compareWithPrevious(previous [][]string) {
 // removed from its host. So if any host has kept one of the site's names, the names of hosts that have
 // kept none are excluded.
 func (t *hostTable) namesOf(site *Site) []string {
-	names, keptHosts := site.storedNames(site.current.Load()), map[*host]bool{}
+	names, keptHosts := site.storedNames(site.currentState.Load()), map[*host]bool{}
 	for _, name := range names {
 		if t.carriedOverNames[name] {
 			keptHosts[t.byName[name]] = true
@@ -161,7 +161,7 @@ func (s *Sites) assignSites(table *hostTable) (sites, splitFrom map[*host]*Site)
 		}
 	}
 	for _, site := range s.Published() {
-		v, owner := site.current.Load(), table.byName[site.firstName()]
+		v, owner := site.currentState.Load(), table.byName[site.firstName()]
 		for _, name := range table.namesOf(site) {
 			if h := table.byName[name]; sites[owner] != site {
 				owner = h
@@ -181,10 +181,10 @@ func (s *Sites) assignSites(table *hostTable) (sites, splitFrom map[*host]*Site)
 // than other does. Older releases ignored such sites, and states written by them keep that behaviour.
 func (h *host) prefers(site, other *Site) bool {
 	rank := func(s *Site) int {
-		names := s.storedNames(s.current.Load())
+		names := s.storedNames(s.currentState.Load())
 		return slices.IndexFunc(h.names, func(name string) bool { return slices.Contains(names, name) })
 	}
-	return site != other && (site.current.Load().Vacated || slices.Contains(h.names, site.firstName())) && rank(site) < rank(other)
+	return site != other && (site.currentState.Load().Vacated || slices.Contains(h.names, site.firstName())) && rank(site) < rank(other)
 }
 
 // assignWildcardSites lets a host keep a site that was stored under its wildcard name before previews
@@ -193,7 +193,7 @@ func (s *Sites) assignWildcardSites(sites map[*host]*Site) {
 	for h := range sites {
 		for _, name := range h.previewNames {
 			site := s.lookup(name)
-			if site != nil && site.exists() && !site.current.Load().Vacated && !sites[h].exists() && !slices.Contains(slices.Collect(maps.Values(sites)), site) {
+			if site != nil && site.exists() && !site.currentState.Load().Vacated && !sites[h].exists() && !slices.Contains(slices.Collect(maps.Values(sites)), site) {
 				sites[h] = site
 			}
 		}
@@ -207,7 +207,7 @@ func (s *Site) hasLowerPriorityThan(other *Site) bool {
 	if !s.exists() {
 		return other.exists()
 	}
-	ours, theirs := s.current.Load(), other.current.Load()
+	ours, theirs := s.currentState.Load(), other.currentState.Load()
 	if len(ours.Versions) > 0 || len(ours.Names) == 0 {
 		return s.isOutdatedCopyOf(other)
 	}
@@ -221,7 +221,7 @@ func (s *Site) hasLowerPriorityThan(other *Site) bool {
 // isOutdatedCopyOf reports whether s was split off from other, has not activated a version of its own,
 // and other has since been changed under s's name. s may then contain files that the change forgot.
 func (s *Site) isOutdatedCopyOf(other *Site) bool {
-	ours, theirs := s.current.Load(), other.current.Load()
+	ours, theirs := s.currentState.Load(), other.currentState.Load()
 	if len(ours.Versions) == 0 || !theirs.head.after(ours.head) || !slices.Contains(theirs.Names, s.firstName()) {
 		return false
 	}
@@ -244,7 +244,7 @@ func (s *Site) Names() []string {
 	if h := s.host(); h != nil {
 		return slices.Clone(h.names)
 	}
-	if v := s.current.Load(); v.Vacated && len(v.Names) > 0 {
+	if v := s.currentState.Load(); v.Vacated && len(v.Names) > 0 {
 		return slices.Clone(v.Names)
 	}
 	return []string{s.name}
@@ -295,7 +295,7 @@ func (s *Sites) Site(name string, unserved bool) (*Site, error) {
 // that has not been removed.
 func (s *Sites) findUnservedSite(name string) (found *Site) {
 	for _, site := range s.Published() {
-		named := site.firstName() == name || site.current.Load().Vacated && slices.Contains(site.current.Load().Names, name)
+		named := site.firstName() == name || site.currentState.Load().Vacated && slices.Contains(site.currentState.Load().Names, name)
 		if named && site.host() == nil && (found == nil || found.isRemoved()) {
 			found = site
 		}
@@ -304,7 +304,7 @@ func (s *Sites) findUnservedSite(name string) (found *Site) {
 }
 
 func (s *Site) isRemoved() bool {
-	v := s.current.Load()
+	v := s.currentState.Load()
 	return v.head != Head{} && len(v.Versions) == 0
 }
 

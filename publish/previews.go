@@ -160,13 +160,13 @@ func (s *Sites) preview(name string, unserved bool) *Site {
 }
 
 func (p *previewSet) find(ctx context.Context, name string, r Request) (Found, error) {
-	<-p.joined
+	<-p.joinDone
 	if site := p.lookup(name); site != nil {
 		if found, err := site.find(ctx, r); err != nil || !site.expired() {
 			return found, err
 		}
 	}
-	return Found{Status: http.StatusNotFound, site: newSite(p.Sites, name), live: new(manifest)}, nil
+	return Found{Status: http.StatusNotFound, site: newSite(p.Sites, name), liveManifest: new(manifest)}, nil
 }
 
 // checkSpace fails if more bytes would exceed the limit of previews, or take the disk space that

@@ -98,7 +98,7 @@ func TestNodeThatHasNotSwitchedYet(t *testing.T) {
 		site := a.site(testHost)
 		l, _ := site.Unpack(bytes.NewReader(archive([]string{"index.html", "two", "2.js", "js"})))
 		r := rollout{Site: site, change: &Change{Action: Publish, Files: l.Files}}
-		r.next, _ = site.buildSnapshot(site.current.Load(), r.change)
+		r.nextState, _ = site.buildSnapshot(site.currentState.Load(), r.change)
 		if err := r.stageAll(a.ctx); err != nil {
 			t.Fatal(err)
 		}

@@ -74,7 +74,7 @@ func (s *simulation) fail(format string, args ...any) {
 }
 
 func (n *testNode) running() bool    { return n.ctx.Err() == nil }
-func (n *testNode) state() *snapshot { return n.testSite().current.Load() }
+func (n *testNode) state() *snapshot { return n.testSite().currentState.Load() }
 
 func (n *testNode) hasOnDisk(f File) bool {
 	_, err := os.Stat(n.testSite().blobs.path(f.Hash))
@@ -150,8 +150,8 @@ func (s *simulation) step(n *testNode) {
 		s.logStep("heal")
 		s.split()
 	case roll < 82:
-		n.skew.Store(int64(s.rand.IntN(21)-10) * int64(time.Hour))
-		s.logStep("skew %s by %v", n.peer.Name, time.Duration(n.skew.Load()))
+		n.clockSkew.Store(int64(s.rand.IntN(21)-10) * int64(time.Hour))
+		s.logStep("skew %s by %v", n.peer.Name, time.Duration(n.clockSkew.Load()))
 	case roll < 88:
 		s.logStep("kill %s", n.peer.Name)
 		if n.stop(); roll%2 == 0 {

@@ -146,7 +146,7 @@ func (s *Sites) LastCopyWarnings(ctx context.Context) (warnings []string) {
 }
 
 func (s *Site) countLastCopies(ctx context.Context) int {
-	v, stored := s.current.Load(), map[Hash]bool{}
+	v, stored := s.currentState.Load(), map[Hash]bool{}
 	for _, f := range v.files() {
 		if _, ok := s.blobs.readableSize(f.Hash); ok {
 			stored[f.Hash] = true

@@ -77,7 +77,7 @@ type Sites struct {
 	server   *cluster.Server // nil for a single node
 	wakeUp   chan struct{}
 	// joined is closed once the node has fetched its peers' heads, or has given up.
-	joined chan struct{}
+	joinDone chan struct{}
 	// wasReady is set once NotReady has returned "". startupDone is set once it will always return "".
 	wasReady, startupDone atomic.Bool
 	headSync              headSyncTracker
@@ -100,10 +100,10 @@ type Sites struct {
 var siteNamePattern = regexp.MustCompile(`^[a-z0-9_*\[-][a-z0-9_.:\]-]{0,254}$`)
 
 func newSites(node Node, protocol cluster.Protocol, previews *previewSet, log *slog.Logger) *Sites {
-	s := &Sites{node: node, log: log, previews: previews, byName: map[string]*Site{}, wakeUp: make(chan struct{}, 1), joined: make(chan struct{})}
+	s := &Sites{node: node, log: log, previews: previews, byName: map[string]*Site{}, wakeUp: make(chan struct{}, 1), joinDone: make(chan struct{})}
 	s.now, s.openedAt, s.refreshLock, s.headSync.peers = time.Now, time.Now(), make(chan struct{}, 1), map[string]peerHeadSync{}
 	s.hosts.Store(new(hostTable))
-	s.previousHosts, s.rules.parsers = node.PreviousHosts, make(chan struct{}, parsersMax)
+	s.previousHosts, s.rules.parserSlots = node.PreviousHosts, make(chan struct{}, parsersMax)
 	s.client = cluster.NewClient(node.Cluster, protocol)
 	if node.Cluster != nil {
 		s.server = cluster.NewServer(node.Cluster, protocol, log)
@@ -187,7 +187,7 @@ func (s *Sites) getOrCreateSite(name string) (*Site, error) {
 
 func (s *Sites) hasJoined() bool {
 	select {
-	case <-s.joined:
+	case <-s.joinDone:
 		return true
 	default:
 		return false
@@ -216,7 +216,7 @@ func (s *Sites) run(ctx context.Context) {
 		work.Go(func() { s.syncHeadsLoop(ctx) })
 	}
 	s.copySplitSites(ctx, s.hosts.Load())
-	close(s.joined)
+	close(s.joinDone)
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	slots := make(chan struct{}, concurrentMaintenanceMax)

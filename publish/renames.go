@@ -50,7 +50,7 @@ func (s *Site) copyFrom(from *Site, names []string) error {
 		return err
 	}
 	from.diskMu.Lock() // blocks garbage collection
-	v := from.current.Load()
+	v := from.currentState.Load()
 	err := s.blobs.link(from.blobs, v.files())
 	from.diskMu.Unlock()
 	if err != nil {
@@ -71,7 +71,7 @@ func (s *Sites) keepServedSites(next *hostTable) {
 	for _, h := range s.hosts.Load().all {
 		site := h.site.Load()
 		stays := func(name string) bool { return next.byName[name] != nil && !sites[next.byName[name]].exists() }
-		if v := site.current.Load(); !served[site] && len(v.Versions) > 0 && slices.ContainsFunc(h.names, stays) {
+		if v := site.currentState.Load(); !served[site] && len(v.Versions) > 0 && slices.ContainsFunc(h.names, stays) {
 			site.setProblem(site.rename(v, sortedSet(v.Names, h.names)))
 		}
 	}
@@ -80,7 +80,7 @@ func (s *Sites) keepServedSites(next *hostTable) {
 // recordNames updates the state to list the names of the site's host, except new names that have their
 // own site. Obsolete names stay until a pending split has copied the site.
 func (s *Site) recordNames() error {
-	table, h, v := s.sites.hosts.Load(), s.host(), s.current.Load()
+	table, h, v := s.sites.hosts.Load(), s.host(), s.currentState.Load()
 	if h == nil || len(v.Versions) == 0 || s.hasPendingHeads.Load() || h.namesRecordedIn.Load() == s && len(v.Names) > 0 {
 		return nil
 	}
@@ -123,7 +123,7 @@ func (s *Site) discardCopies(names []string) error {
 		if site == s || !slices.Contains(names, site.firstName()) || site.host() != nil || !site.isOutdatedCopyOf(s) {
 			continue
 		}
-		v := site.current.Load()
+		v := site.currentState.Load()
 		empty := newSnapshot(derivedChangeID(v.head, nil), v)
 		empty.Forgotten = empty.head.Time
 		if err := site.activateWithNames(empty, nil); err != nil {

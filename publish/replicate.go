@@ -94,7 +94,7 @@ func (s *Sites) RecordPeerHead(name string, h Head) {
 
 // announce sends the current head to the cluster if it is later than the last announced one.
 func (s *Site) announce() {
-	cluster, head := s.sites.node.Cluster, s.current.Load().head
+	cluster, head := s.sites.node.Cluster, s.currentState.Load().head
 	if cluster == nil || s.IsPreview() || !s.exists() || !head.after(cluster.Announced(s.name)) {
 		return
 	}
@@ -106,7 +106,7 @@ func (s *Site) announce() {
 // load returns the snapshot for a head, from memory, disk or peers. The peer named from is tried first.
 func (s *Site) load(ctx context.Context, h Head, from string) (*snapshot, error) {
 	s.mu.Lock()
-	current, staged := s.current.Load(), s.stagedStates[h]
+	current, staged := s.currentState.Load(), s.stagedStates[h]
 	s.mu.Unlock()
 	if current.head == h {
 		return current, nil
@@ -132,7 +132,7 @@ func (s *Site) load(ctx context.Context, h Head, from string) (*snapshot, error)
 
 // loadManifests fills in v.manifests. Only the live version's manifest is required.
 func (s *Site) loadManifests(ctx context.Context, v *snapshot, from string) (err error) {
-	known := s.current.Load().manifests
+	known := s.currentState.Load().manifests
 	for i, version := range v.Versions {
 		m := known[version.ID]
 		if m == nil {
@@ -172,7 +172,7 @@ func (s *Site) readLocal(h Hash, off, n int64) (io.ReadCloser, error) {
 	if err == nil {
 		return stored, nil
 	}
-	v := s.current.Load()
+	v := s.currentState.Load()
 	index := v.encoded
 	if m := v.manifests[h]; m != nil {
 		index = m.encoded
@@ -228,7 +228,7 @@ func (s *Site) fetchFrom(ctx context.Context, peer string, hashes []Hash, forRea
 	defer body.Close()
 	archive := bufio.NewReaderSize(body, 1)                                            // larger reads bypass it
 	if first, _ := archive.Peek(1); forReadiness && len(first) == 1 && first[0] != 0 { // not an empty archive
-		s.copyInProgress.Store(s.awaitsFiles(s.current.Load()))
+		s.copyInProgress.Store(s.awaitsFiles(s.currentState.Load()))
 	}
 	return s.Upload(archive)
 }

@@ -72,7 +72,7 @@ func (s *Site) acceptRestrictions(ctx context.Context) bool {
 	if last := s.restrictions.Load(); last != nil && *last == now {
 		return true
 	}
-	if s.wasRestricted() && len(s.current.Load().Versions) > 0 && (!s.confirmLatestState(ctx) || s.host() != h) {
+	if s.wasRestricted() && len(s.currentState.Load().Versions) > 0 && (!s.confirmLatestState(ctx) || s.host() != h) {
 		s.invalidateCache()
 		return false
 	}

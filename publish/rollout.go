@@ -23,8 +23,8 @@ const (
 
 type rollout struct {
 	*Site
-	change *Change
-	next   *snapshot
+	change    *Change
+	nextState *snapshot
 }
 
 // peerStatus returns a node's current cluster status, and whether it may be serving clients. Dead nodes
@@ -81,7 +81,7 @@ func (r *rollout) call(ctx context.Context, p Peer, op string) error {
 			}
 		}
 	}()
-	m := message{Site: r.name, Head: r.next.head, From: r.sites.node.Name}
+	m := message{Site: r.name, Head: r.nextState.head, From: r.sites.node.Name}
 	if op == opStage {
 		m.Blobs = r.change.hashes
 	}
@@ -101,7 +101,7 @@ func (r *rollout) broadcast(ctx context.Context, op string, timeout time.Duratio
 // stageAll stages the next state on all nodes, and returns nil if the head may move. Only a publish
 // waits for the other nodes: the other actions add no files and are urgent.
 func (r *rollout) stageAll(ctx context.Context) error {
-	if err := r.stage(ctx, r.next, ""); err != nil {
+	if err := r.stage(ctx, r.nextState, ""); err != nil {
 		return r.annotateWithNodeName(err)
 	}
 	if r.change.Action != Publish {
@@ -171,11 +171,11 @@ func (r *rollout) commit(base Head) error {
 		}
 		r.change.nodesRemovedFromDNS = sortedSet(r.change.nodesRemovedFromDNS, []string{name})
 	}
-	if err := r.save(r.next); err != nil {
+	if err := r.save(r.nextState); err != nil {
 		return r.annotateWithNodeName(err)
 	}
 	r.change.committed = true
-	return r.activate(r.next)
+	return r.activate(r.nextState)
 }
 
 // hasStateAfter reports whether a state later than base is known and may be available.
@@ -186,7 +186,7 @@ func (s *Site) hasStateAfter(base Head) bool {
 }
 
 func (r *rollout) abort(ctx context.Context) {
-	r.unstage(r.next.head)
+	r.unstage(r.nextState.head)
 	r.broadcast(ctx, opUnstage, bestEffortTimeout) // on failure, the staged state expires by itself
 }
 

@@ -21,7 +21,7 @@ const parsersMax = 2
 
 // ruleCache lists the manifests that have parsed rules, the oldest first.
 type ruleCache struct {
-	parsers chan struct{} // a semaphore; acquired after Site.parseLock
+	parserSlots chan struct{} // a semaphore; acquired after Site.parseLock
 
 	mu      sync.Mutex
 	entries []ruleCacheEntry

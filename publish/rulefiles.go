@@ -33,7 +33,7 @@ var (
 
 // checkRuleSupport fails if the next version has rules that a peer cannot apply.
 func (r *rollout) checkRuleSupport(ctx context.Context, p Peer) error {
-	if !r.next.live().Rules {
+	if !r.nextState.live().Rules {
 		return nil
 	}
 	op, unsupported := opSupportsRules, errCannotApplyRules
@@ -57,7 +57,7 @@ func (s *Site) loadRules(ctx context.Context, m *manifest) (*rules.Set, error) {
 		m.parsedRules.Store(set)
 		return set, nil
 	}
-	for _, slots := range []chan struct{}{s.parseLock, s.sites.rules.parsers} {
+	for _, slots := range []chan struct{}{s.parseLock, s.sites.rules.parserSlots} {
 		select {
 		case slots <- struct{}{}:
 			defer func() { <-slots }()

@@ -109,7 +109,7 @@ func TestParsedRulesAreLimited(t *testing.T) {
 		}
 		held := 0
 		for _, site := range sites {
-			if set := site.current.Load().live().parsedRules.Load(); set != nil {
+			if set := site.currentState.Load().live().parsedRules.Load(); set != nil {
 				held += set.Bytes()
 			}
 		}

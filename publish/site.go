@@ -33,7 +33,7 @@ type Site struct {
 	recoverableVersions string
 	usage               previewUsage // previews only
 
-	current      atomic.Pointer[snapshot] // written while holding mu
+	currentState atomic.Pointer[snapshot] // written while holding mu
 	cacheVersion atomic.Pointer[string]
 	// restrictions identifies the access checks that the site was last served with; nil if unknown.
 	restrictions     atomic.Pointer[string]
@@ -52,14 +52,14 @@ type Site struct {
 	mu           sync.Mutex
 	pendingHeads []Head // heads to load, latest first
 	// unavailableHead is the latest head whose state no reachable node had.
-	unavailableHead Head
-	stagedStates    map[Head]stagedState
-	changes         map[*Change]bool // in progress; their files are not collected
+	unavailableHead   Head
+	stagedStates      map[Head]stagedState
+	changesInProgress map[*Change]bool // in progress; their files are not collected
 	// replacedFiles holds the earlier content of overwritten paths, for downloads in progress.
 	replacedFiles      map[pathAndHash]File
 	maintenanceRunning bool
 	maintainAt         time.Time
-	problem            string // why the last maintenance failed
+	maintenanceProblem string // why the last maintenance failed
 }
 
 type stagedState struct {
@@ -77,14 +77,14 @@ func newSite(sites *Sites, name string) *Site {
 	s := &Site{
 		sites: sites, name: name, loadLock: make(chan struct{}, 1), parseLock: make(chan struct{}, 1),
 		blobs:      &blobs{dir: filepath.Join(dir, "blobs"), sites: sites, index: map[Hash]*blob{}},
-		savedState: &snapshot{}, changes: map[*Change]bool{}, stagedStates: map[Head]stagedState{}, replacedFiles: map[pathAndHash]File{},
+		savedState: &snapshot{}, changesInProgress: map[*Change]bool{}, stagedStates: map[Head]stagedState{}, replacedFiles: map[pathAndHash]File{},
 	}
 	s.invalidateCache()
-	s.current.Store(s.savedState)
+	s.currentState.Store(s.savedState)
 	return s
 }
 
-func (s *Site) head() Head   { return s.current.Load().head }
+func (s *Site) head() Head   { return s.currentState.Load().head }
 func (s *Site) exists() bool { return s.everPublished.Load() }
 
 func (s *Site) invalidateCache() { s.cacheVersion.Store(new(rand.Text()[:13])) }
@@ -113,8 +113,8 @@ type Status struct {
 func (s *Site) Status() Status {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	v := s.current.Load()
-	st := Status{Host: s.displayName(), Versions: append([]Version{}, v.Versions...), MissingFiles: s.missingFileCount.Load(), Problem: s.problem, Expires: s.expires(v)}
+	v := s.currentState.Load()
+	st := Status{Host: s.displayName(), Versions: append([]Version{}, v.Versions...), MissingFiles: s.missingFileCount.Load(), Problem: s.maintenanceProblem, Expires: s.expires(v)}
 	for _, version := range v.Versions {
 		if v.History.Activations[version.ID].Conflict {
 			st.Conflicts = append(st.Conflicts, version.ID)
@@ -165,13 +165,13 @@ func (s *Site) catchUp(ctx context.Context) (_ *snapshot, err error) {
 		case s.loadLock <- struct{}{}:
 			defer func() { <-s.loadLock }()
 		case <-ctx.Done():
-			return s.current.Load(), ctx.Err()
+			return s.currentState.Load(), ctx.Err()
 		}
 		err = s.loadPendingHeads(ctx)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	switch v := s.current.Load(); {
+	switch v := s.currentState.Load(); {
 	case err != nil && len(s.pendingHeads) > 0:
 		return v, err
 	case s.stateDamaged.Load():
@@ -229,7 +229,7 @@ func (s *Site) loadAndActivate(ctx context.Context, h Head, from string) error {
 func (s *Site) activate(v *snapshot) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	old := s.current.Load()
+	old := s.currentState.Load()
 	v, err := merge(old, v, &s.sites.stats)
 	if err != nil || v == old {
 		return err
@@ -244,7 +244,7 @@ func (s *Site) activate(v *snapshot) error {
 	}
 	s.missingFileCount.Store(int64(len(s.blobs.missingFiles(v.files()))))
 	s.copyInProgress.Store(s.awaitsFiles(v))
-	s.current.Store(v)
+	s.currentState.Store(v)
 	s.invalidateCache()
 	s.everPublished.Store(true)
 	s.stateDamaged.Store(false)
@@ -276,7 +276,7 @@ func (s *Site) checkComplete(v *snapshot) error {
 // apply activates and saves the state for a head that the peer named from has committed.
 func (s *Site) apply(ctx context.Context, h Head, from string) error {
 	included := func(v *snapshot) bool { return !h.after(v.head) && v.History.includes(h.Time) }
-	if !included(s.current.Load()) {
+	if !included(s.currentState.Load()) {
 		if err := s.loadAndActivate(ctx, h, from); err != nil {
 			s.queueHead(h)
 			s.sites.refreshHeads() // that node may have merged it into a later state
@@ -290,7 +290,7 @@ func (s *Site) apply(ctx context.Context, h Head, from string) error {
 	}
 	s.diskMu.Lock() // also waits for a local commit, whose head the coordinator then sees
 	defer s.diskMu.Unlock()
-	v := s.current.Load()
+	v := s.currentState.Load()
 	if err := s.checkComplete(v); err != nil {
 		return err
 	}
@@ -298,20 +298,20 @@ func (s *Site) apply(ctx context.Context, h Head, from string) error {
 }
 
 // collectGarbage removes the blobs that nothing refers to.
-func (s *Site) collectGarbage() { s.blobs.erase(s.dropUnused()...) }
+func (s *Site) collectGarbage() { s.blobs.deleteDroppedFiles(s.dropUnused()...) }
 
 func (s *Site) dropUnused() []Hash {
 	s.diskMu.Lock()
 	defer s.diskMu.Unlock()
 	s.mu.Lock()
-	current, now := s.current.Load(), time.Now()
+	current, now := s.currentState.Load(), time.Now()
 	maps.DeleteFunc(s.stagedStates, func(h Head, st stagedState) bool { return !h.after(current.head) || now.After(st.expires) })
 	used := slices.Compact([]*snapshot{current, s.savedState})
 	for _, st := range s.stagedStates {
 		used = append(used, st.snapshot)
 	}
 	s.mu.Unlock()
-	if s.hasPendingHeads.Load() || s.stateDamaged.Load() || current != s.current.Load() || current.lacksManifests() {
+	if s.hasPendingHeads.Load() || s.stateDamaged.Load() || current != s.currentState.Load() || current.lacksManifests() {
 		return nil // the latest state's blobs are unknown
 	}
 	keep := map[Hash]bool{}
@@ -321,7 +321,7 @@ func (s *Site) dropUnused() []Hash {
 		}
 	}
 	s.mu.Lock()
-	for c := range s.changes {
+	for c := range s.changesInProgress {
 		for _, f := range c.Files {
 			keep[f.Hash] = true
 		}

@@ -84,20 +84,20 @@ func compileHost(cfg *Host, index int) *host {
 		r.Host, r.Pattern, r.HostIndex, r.redirects = name, pattern, index, redirects
 		r.ClientCA, r.HSTS = h.ClientCA, h.HSTS.value()
 		if r.rewrite != nil || r.fallbackRewrite != nil || hostRules != nil {
-			r.captures = &conditions{paths: []wildcardPattern{compilePath(pattern)}}
+			r.capturePatterns = &conditions{paths: []wildcardPattern{compilePath(pattern)}}
 		}
 		if hostRules != nil {
 			r.ruleState = &ruleMergeState{policy: p, rules: hostRules}
 		}
 		return r
 	}
-	out := &host{exact: make(map[string]*Route), prefix: make(map[string]*Route), rules: hostRules}
+	out := &host{exactRoutes: make(map[string]*Route), prefixRoutes: make(map[string]*Route), rules: hostRules}
 	for _, name := range h.Names {
 		out.names = append(out.names, strings.ToLower(name))
 	}
 	out.origins, out.pathSensitive = h.origins(), h.dependsOnPath()
-	out.root = compile("/*", &h.Policy)
-	out.root.Access.setRateIDs(name, "")
+	out.rootRoute = compile("/*", &h.Policy)
+	out.rootRoute.Access.setRateIDs(name, "")
 	for i := range h.Routes {
 		path := &h.Routes[i]
 		merged := merge(&h.Policy, &path.Policy)
@@ -110,11 +110,11 @@ func compileHost(cfg *Host, index int) *host {
 		base, isPrefix := strings.CutSuffix(path.Path, "/*")
 		switch {
 		case !isPrefix:
-			out.exact[path.Path] = r
+			out.exactRoutes[path.Path] = r
 		case base == "":
-			out.root = r
+			out.rootRoute = r
 		default:
-			out.prefix[base] = r
+			out.prefixRoutes[base] = r
 			out.longestPrefixLen = max(out.longestPrefixLen, len(base))
 		}
 	}
@@ -123,8 +123,8 @@ func compileHost(cfg *Host, index int) *host {
 }
 
 func (h *host) routes() []*Route {
-	all := append(slices.Collect(maps.Values(h.exact)), slices.Collect(maps.Values(h.prefix))...)
-	return append(all, h.root)
+	all := append(slices.Collect(maps.Values(h.exactRoutes)), slices.Collect(maps.Values(h.prefixRoutes))...)
+	return append(all, h.rootRoute)
 }
 
 func (h *host) setSharesKeys() {

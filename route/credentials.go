@@ -58,7 +58,7 @@ type ownCredentials struct {
 
 // override returns inherited with each check replaced by own's, if set. If own is public, nothing is
 // inherited.
-func (own *ownCredentials) override(inherited Credentials) Credentials {
+func (own *ownCredentials) applyOver(inherited Credentials) Credentials {
 	if own.public {
 		return own.Credentials
 	}
@@ -97,7 +97,7 @@ func (h *host) loadCredentials(cfg *Host) (problems error) {
 	load := func(at string, a *Access) ownCredentials {
 		own, err := loadCredentials(a)
 		if err != nil {
-			problems = errors.Join(problems, fmt.Errorf("route: hosts[%d]%s.access: %w", h.root.HostIndex, at, err))
+			problems = errors.Join(problems, fmt.Errorf("route: hosts[%d]%s.access: %w", h.rootRoute.HostIndex, at, err))
 		}
 		if own.Ask != nil {
 			copied = sortedLower(append(copied, own.Ask.Copy...))
@@ -119,7 +119,7 @@ func (h *host) loadCredentials(cfg *Host) (problems error) {
 			if own.public && cfg.Routes[i].Path != r.Pattern {
 				own.public, r.Credentials = false, hostCreds.Credentials
 			}
-			r.Credentials = own.override(r.Credentials)
+			r.Credentials = own.applyOver(r.Credentials)
 		}
 	}
 	return problems

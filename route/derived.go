@@ -23,8 +23,8 @@ const (
 	// restrictedNotFound: the 404 page of one of the path's directories is restricted.
 	restrictedNotFound accessFindings = 2
 	// ambiguousPath: the path's route or rules depend on how an origin interprets it.
-	ambiguousPath accessFindings = 4
-	restricted    accessFindings = 8
+	ambiguousPath  accessFindings = 4
+	restrictedPath accessFindings = 8
 )
 
 // checkDerivedPaths checks the derived paths at the route's origin and at each fallback origin.
@@ -34,7 +34,7 @@ func (in *accessCheck) checkDerivedPaths() (*Route, error) {
 		found |= in.checkOrigin(origin)
 	}
 	switch {
-	case found&restricted != 0:
+	case found&restrictedPath != 0:
 		return nil, ErrAmbiguous
 	case found != unrestricted:
 		return in.effectiveRoute.restrictedVariant(found), nil
@@ -43,7 +43,7 @@ func (in *accessCheck) checkDerivedPaths() (*Route, error) {
 }
 
 // restrictedVariants caches the results of restrictedVariant, indexed by accessFindings.
-type restrictedVariants [restricted]atomic.Pointer[Route]
+type restrictedVariants [restrictedPath]atomic.Pointer[Route]
 
 // restrictedVariant returns r with ExactPathOnly, RootNotFoundPageOnly or Bypass set. It has its own
 // cache key, because other clients may be allowed to get the restricted file.
@@ -80,22 +80,22 @@ func (in *accessCheck) checkOrigin(origin string) accessFindings {
 		return unrestricted
 	}
 	defer in.release(in.mark())
-	s := checkScope{origin: origin, anyMethod: in.effectiveRoute.allowHeader != in.host.root.allowHeader}
+	s := checkScope{origin: origin, anyMethod: in.effectiveRoute.allowHeader != in.host.rootRoute.allowHeader}
 	found := in.checkFiles(in.join(in.path), &s)
-	w, hostwide := in.effectiveRoute.rewriteAt(origin), in.host.root.rewriteAt(origin)
+	w, hostwide := in.effectiveRoute.rewriteAt(origin), in.host.rootRoute.rewriteAt(origin)
 	if w == nil && hostwide == nil {
 		return found
 	}
 	// A front controller such as /index.php is often blocked for direct requests.
-	s.rewritten, s.ignoreBlockingRules = true, w != nil && w.hasFixedPath()
+	s.pathFromRewrite, s.ignoreBlockingRules = true, w != nil && w.hasFixedPath()
 	check := func(path string) {
 		if in.bypassesViaAlias(path, &s) {
-			found = restricted
+			found = restrictedPath
 		} else if path != in.path {
 			found |= in.checkFiles(path, &s)
 		}
 	}
-	served := in.rewrittenPath(cmp.Or(w, &rewriter{}), in.request.Target, in.effectiveRoute.captures)
+	served := in.rewrittenPath(cmp.Or(w, &rewriter{}), in.request.Target, in.effectiveRoute.capturePatterns)
 	// Patterns name the paths that clients send, so the host's own rewrite is undone.
 	if hostwide != nil && hostwide.to == nil {
 		if rest, ok := in.cutFolder(served, hostwide.addPrefix); ok {
@@ -125,7 +125,7 @@ func (in *accessCheck) checkFiles(path string, s *checkScope) (found accessFindi
 		}
 		guess := before != "" || after != "" && hasExtension(path) || sibling && strings.HasSuffix(path, "/")
 		if !guess || !slices.Contains(l.Try, PathPlaceholder) {
-			return restricted
+			return restrictedPath
 		}
 		found = restrictedTryCandidate
 	}
@@ -205,30 +205,30 @@ func (in *accessCheck) bypassesViaAlias(other string, s *checkScope) bool {
 	if other == in.path {
 		return false
 	}
-	if s.strict {
+	if s.ignoreExceptions {
 		return in.bypassesRestriction(other, in.host.find(other), in.activeRuleMask, s)
 	}
 	if a := in.matchedRoute.accessRoute; a != nil && !a.contains(other) {
 		// A public /docs/* does not open /docs.html, or the target of an inner route's rewrite.
-		if a.Credentials.Required() || a == in.matchedRoute && (s.rewritten || !a.isPrefix()) {
+		if a.Credentials.Required() || a == in.matchedRoute && (s.pathFromRewrite || !a.isPrefix()) {
 			return false
 		}
 	}
 	active := in.activeRuleMask
 	for i := range in.rules {
 		switch r := &in.rules[i]; {
-		case active&r.bit == 0:
+		case active&r.maskBit == 0:
 		case r.excluded.hasPath(in.path, nil):
-			active &^= r.bit
+			active &^= r.maskBit
 		case r.policy.Access.definesAllowedClients() && r.required.hasPath(in.path, nil) && !r.required.hasPath(other, nil):
 			isFolder := r.required.hasPath(in.join(in.path, "/a"), nil)
-			if s.rewritten || r.credentials.Required() || !isFolder || !in.matchesOnlyAlias(other) {
+			if s.pathFromRewrite || r.credentials.Required() || !isFolder || !in.matchesOnlyAlias(other) {
 				return false
 			}
 		}
 	}
 	route := in.host.find(other)
-	if !s.rewritten && route.contains(in.path) {
+	if !s.pathFromRewrite && route.contains(in.path) {
 		route = in.matchedRoute // at least as specific
 	}
 	return in.bypassesRestriction(other, route, active, s)
@@ -237,7 +237,7 @@ func (in *accessCheck) bypassesViaAlias(other string, s *checkScope) bool {
 // matchesOnlyAlias reports whether a route or rule matches other but not the requested path.
 func (in *accessCheck) matchesOnlyAlias(other string) bool {
 	for i := range in.rules {
-		if r := &in.rules[i]; in.activeRuleMask&r.bit != 0 && r.required.hasPath(other, nil) && !r.required.hasPath(in.path, nil) {
+		if r := &in.rules[i]; in.activeRuleMask&r.maskBit != 0 && r.required.hasPath(other, nil) && !r.required.hasPath(in.path, nil) {
 			return true
 		}
 	}

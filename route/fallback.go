@@ -57,7 +57,7 @@ func (f Fallback) HasOrigins() bool { return f.Origin != "" || len(f.Origins) > 
 
 // resolved returns f with its shorthands expanded. It must run before merging, so that a host's outage
 // page does not become a route's 404 page.
-func (f Fallback) resolved() Fallback {
+func (f Fallback) withShorthandsExpanded() Fallback {
 	if f.Resolved != nil {
 		return f
 	}
@@ -83,7 +83,7 @@ func (f Fallback) resolved() Fallback {
 }
 
 func mergeFallback(host, path Fallback) Fallback {
-	host, out := host.resolved(), path.resolved()
+	host, out := host.withShorthandsExpanded(), path.withShorthandsExpanded()
 	if out.Origins == nil {
 		out.Origins, out.OriginStatus = host.Origins, host.OriginStatus
 	}
@@ -99,7 +99,7 @@ func mergeFallback(host, path Fallback) Fallback {
 }
 
 func (r *Route) compileFallback(p *Policy) {
-	f := p.Fallback.resolved()
+	f := p.Fallback.withShorthandsExpanded()
 	r.Fallbacks = slices.DeleteFunc(slices.Clone(f.Origins), func(name string) bool { return name == p.Origin })
 	r.fallbackStatuses = f.Statuses
 	if f.Statuses == nil {

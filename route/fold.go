@@ -121,8 +121,8 @@ func foldPatterns(c *conditions) (out conditions) {
 		if len(w.parts) == 1 { // "/**/" needs its slash, or it would match every path
 			last.text = strings.TrimSuffix(last.text, "/")
 		}
-		if hasExtension(last.text) && w.count() < wildcardsMax { // PHP runs /a.php for /a.php/b
-			w.parts = append(w.parts, part{kind: anySubpath, wildcardIndex: w.count()})
+		if hasExtension(last.text) && w.wildcardCount() < wildcardsMax { // PHP runs /a.php for /a.php/b
+			w.parts = append(w.parts, part{kind: anySubpath, wildcardIndex: w.wildcardCount()})
 		}
 		out.paths = append(out.paths, w)
 	}

@@ -27,14 +27,14 @@ type guard struct {
 // guardedRule is a rule whose path conditions are separated from its other conditions.
 type guardedRule struct {
 	*rule
-	bit                  uint64
-	nonPathConditions    when // all conditions except paths
-	foldedAll, foldedNot conditions
+	maskBit                        uint64
+	nonPathConditions              when // all conditions except paths
+	foldedRequired, foldedExcluded conditions
 }
 
 // guardState is the part of a Route that the guard uses.
 type guardState struct {
-	owner         *host
+	ownerHost     *host
 	guard         *guard // nil if all paths of the host have the same restrictions
 	foldedPattern string // the pattern, without a final "/*" or slash
 	// accessRoute is the route whose settings define which clients may use this route: the route
@@ -58,7 +58,7 @@ func (h *host) compileGuard(cfg *Host) {
 		g.routes[r.foldedPattern], g.longestPatternLen, byPattern[r.Pattern] = append(g.routes[r.foldedPattern], r), max(g.longestPatternLen, len(r.foldedPattern)), r
 	}
 	if _, replaced := nested["/*"]; !replaced {
-		g.settings.add(h.root.Credentials, &cfg.Access)
+		g.settings.add(h.rootRoute.Credentials, &cfg.Access)
 	}
 	for i := range cfg.Routes {
 		r := byPattern[cfg.Routes[i].Path]
@@ -129,7 +129,7 @@ func (g *guard) inspect(matched, applied *Route, r *Request, buffer *pathBuffer)
 func (g *guard) activeRules(r *Request) (active uint64) {
 	for i := range g.rules {
 		if g.rules[i].nonPathConditions.matches("", r) {
-			active |= g.rules[i].bit
+			active |= g.rules[i].maskBit
 		}
 	}
 	return active
@@ -160,22 +160,22 @@ type ruleSet struct{ matchAllForms, matchSomeForms uint64 }
 func (in *accessCheck) rulesFor(path, folded string, active uint64) (set ruleSet) {
 	for i := range in.rules {
 		r := &in.rules[i]
-		if active&r.bit == 0 {
+		if active&r.maskBit == 0 {
 			continue
 		}
 		always, possibly := true, true
 		if r.required.checksPath {
-			a, b := r.required.hasPath(path, nil), r.foldedAll.matchesFolded(folded)
+			a, b := r.required.hasPath(path, nil), r.foldedRequired.matchesFolded(folded)
 			always, possibly = a && b, a || b
 		}
 		if possibly && r.excluded.checksPath {
-			a, b := r.excluded.hasPath(path, nil), r.foldedNot.matchesFolded(folded)
+			a, b := r.excluded.hasPath(path, nil), r.foldedExcluded.matchesFolded(folded)
 			always, possibly = always && !a && !b, !a || !b
 		}
 		if always {
-			set.matchAllForms |= r.bit
+			set.matchAllForms |= r.maskBit
 		} else if possibly {
-			set.matchSomeForms |= r.bit
+			set.matchSomeForms |= r.maskBit
 		}
 	}
 	return set
@@ -237,14 +237,14 @@ func (in *accessCheck) servesOtherFiles(want *restrictions) bool {
 
 // checkScope limits which restrictions are checked for a path. The zero value includes all of them.
 type checkScope struct {
-	origin    string // if set, only routes that use this origin, under any name
-	rewritten bool   // the path comes from a rewrite
+	origin          string // if set, only routes that use this origin, under any name
+	pathFromRewrite bool   // the path comes from a rewrite
 	// skipRewritingRoutes excludes routes that rewrite every path, because they protect other content.
 	skipRewritingRoutes bool
 	// anyMethod ignores method lists. ignoreBlockingRules ignores rules that respond with an error.
 	anyMethod, ignoreBlockingRules bool
 	// strict disables deliberate exceptions, for a path that does not come from the configuration.
-	strict bool
+	ignoreExceptions bool
 	// anyClient checks all clients of the requested path instead of this one.
 	anyClient bool
 }
@@ -258,7 +258,7 @@ func (g *guard) narrowToScope(s *checkScope, r *Route, want *restrictions) bool 
 	if s.anyMethod {
 		want.methods = nil
 	}
-	want.blocked = want.blocked && !s.ignoreBlockingRules
+	want.blockedByRule = want.blockedByRule && !s.ignoreBlockingRules
 	counts := func(origin string) bool {
 		return g.sameContent(origin, s.origin) && (!s.skipRewritingRoutes || !r.rewriteAt(origin).changesEveryPath())
 	}

@@ -8,43 +8,43 @@ package route
 
 // interpretation holds the route and the rules that one form of a path matches.
 type interpretation struct {
-	route *Route
-	rules uint64
+	route    *Route
+	ruleMask uint64
 }
 
 // effectiveRoute returns the route with the rules merged into it.
 func (g interpretation) effectiveRoute() *Route {
-	if g.rules == 0 {
+	if g.ruleMask == 0 {
 		return g.route
 	}
 	if known := g.route.ruleState.combinedRoutes.Load(); known != nil {
-		if route := (*known)[g.rules]; route != nil {
+		if route := (*known)[g.ruleMask]; route != nil {
 			return route
 		}
 	}
-	return g.route.combine(g.rules)
+	return g.route.combine(g.ruleMask)
 }
 
 // applyNonNormal implements Apply for a path that is not normalised. On entry, sent.route is the result
 // of Match, which is the route of the normalised path.
 func (r *Route) applyNonNormal(sent interpretation, path string, req *Request) (*Route, error) {
-	if r.owner != nil {
-		sent.route = r.owner.find(path)
+	if r.ownerHost != nil {
+		sent.route = r.ownerHost.find(path)
 	}
 	var buffer [1024]byte
 	decoded := interpretation{r, r.matchingRules(asString(appendNormal(buffer[:0], path)), req)}
 	if decoded == sent {
 		return r.checkAccessGuard(sent.effectiveRoute(), req)
 	}
-	if r.matchingRules(asString(appendDecodingSlashes(buffer[:0], path)), req) != decoded.rules {
+	if r.matchingRules(asString(appendDecodingSlashes(buffer[:0], path)), req) != decoded.ruleMask {
 		return nil, ErrAmbiguous
 	}
 	// Try the more specific interpretation first. Decoding can only lead to an inner route.
 	var candidates [2]*Route
 	switch {
-	case sent.rules&^decoded.rules == 0:
+	case sent.ruleMask&^decoded.ruleMask == 0:
 		candidates = [2]*Route{decoded.effectiveRoute(), sent.effectiveRoute()}
-	case decoded.rules&^sent.rules == 0 && sent.route == r:
+	case decoded.ruleMask&^sent.ruleMask == 0 && sent.route == r:
 		candidates = [2]*Route{sent.effectiveRoute(), decoded.effectiveRoute()}
 	default:
 		return nil, ErrAmbiguous

@@ -77,14 +77,14 @@ func (rules KeyRules) UpdateSince(before KeyRules, order uint64) error {
 				if current == nil {
 					continue
 				}
-				h := &rules[current.root.HostIndex]
+				h := &rules[current.rootRoute.HostIndex]
 				if previous == nil {
 					if before == nil || h.sharesKeys() {
 						h.Since.All = order
 					}
 					continue
 				}
-				h.updateSince(&before[previous.root.HostIndex], order)
+				h.updateSince(&before[previous.rootRoute.HostIndex], order)
 			}
 		}
 	}
@@ -149,7 +149,7 @@ func (t *Table) SetKeysSince(rules KeyRules) {
 
 // hosts yields every host, once for each of its names.
 func (t *Table) hosts(yield func(*host) bool) {
-	for _, hosts := range []iter.Seq[*host]{maps.Values(t.exact), maps.Values(t.wildcard), slices.Values([]*host{t.catchAll})} {
+	for _, hosts := range []iter.Seq[*host]{maps.Values(t.exactHosts), maps.Values(t.wildcardHosts), slices.Values([]*host{t.catchAll})} {
 		for h := range hosts {
 			if h != nil && !yield(h) {
 				return

@@ -58,7 +58,7 @@ func (t *Table) SetLayouts(layouts map[string]*Layout) {
 				continue
 			}
 			h.pathSensitive = h.pathSensitive || l.Server && l.Folder
-			if g := h.root.guard; g != nil {
+			if g := h.rootRoute.guard; g != nil {
 				g.layouts, g.hasTryList = layouts, g.hasTryList || len(l.Try) > 0
 			}
 		}

@@ -8,14 +8,14 @@ import (
 
 // lifetime is a compiled Freshness rule.
 type lifetime struct {
-	codes        []int  // exact status codes
-	classes      uint16 // bit 4 for 4xx
-	types        []string
-	value        time.Duration
-	force        bool
-	noTTL        bool // the rule leaves the TTL unchanged
-	ignored      Ignored
-	cacheControl string // sent to clients
+	statusCodes     []int  // exact status codes
+	statusClassMask uint16 // bit 4 for 4xx
+	types           []string
+	ttl             time.Duration
+	force           bool
+	noTTL           bool // the rule leaves the TTL unchanged
+	ignored         Ignored
+	cacheControl    string // sent to clients
 }
 
 // Ignored is a set of the origin's caching restrictions that the cache ignores.
@@ -37,7 +37,7 @@ const statusDefault = "200"
 func compileLifetimes(rules []Freshness) []lifetime {
 	out := make([]lifetime, 0, len(rules))
 	for _, rule := range rules {
-		l := lifetime{value: rule.Lifetime, force: rule.Force, cacheControl: rule.CacheControl}
+		l := lifetime{ttl: rule.Lifetime, force: rule.Force, cacheControl: rule.CacheControl}
 		l.noTTL = rule.Lifetime == 0 && !rule.Force && (rule.CacheControl != "" || rule.Ignore != nil)
 		for _, name := range rule.Ignore {
 			l.ignored |= ignorableDirectives[strings.ToLower(name)]
@@ -45,9 +45,9 @@ func compileLifetimes(rules []Freshness) []lifetime {
 		for _, status := range rule.Status {
 			code, class, _ := parseStatus(status)
 			if class != 0 {
-				l.classes |= 1 << class
+				l.statusClassMask |= 1 << class
 			} else {
-				l.codes = append(l.codes, code)
+				l.statusCodes = append(l.statusCodes, code)
 			}
 		}
 		l.types = compileTypes(rule.Types)
@@ -71,7 +71,7 @@ func parseStatus(text string) (code, class int, ok bool) {
 // matches, or if that rule sets no TTL.
 func (r *Route) Lifetime(status int, contentType string) (d time.Duration, force, ok bool) {
 	if l := r.lifetime(status, contentType); l != nil && !l.noTTL {
-		return l.value, l.force, true
+		return l.ttl, l.force, true
 	}
 	return 0, false, false
 }
@@ -104,12 +104,12 @@ func (r *Route) lifetime(status int, contentType string) *lifetime {
 }
 
 func (l *lifetime) hasStatus(status int) bool {
-	for _, code := range l.codes {
+	for _, code := range l.statusCodes {
 		if code == status {
 			return true
 		}
 	}
-	return status >= 200 && status <= 599 && l.classes&(1<<(status/100)) != 0
+	return status >= 200 && status <= 599 && l.statusClassMask&(1<<(status/100)) != 0
 }
 
 // hasType reports whether contentType matches one of types, ignoring parameters and case (RFC 9110

@@ -38,7 +38,7 @@ func (p pageCache) load(h *host, cfg *Host) error {
 	}
 	h.rules.pages = p
 	for k := range cfg.Rules {
-		rule, at := &cfg.Rules[k], fmt.Sprintf("route: hosts[%d].rules[%d]", h.root.HostIndex, k)
+		rule, at := &cfg.Rules[k], fmt.Sprintf("route: hosts[%d].rules[%d]", h.rootRoute.HostIndex, k)
 		for _, file := range append(slices.Collect(maps.Values(rule.Fallback.Pages)), rule.Fallback.Page) {
 			if _, err := p.read(file); err != nil {
 				problems = errors.Join(problems, fmt.Errorf("%s.fallback.page: %w", at, err))

@@ -27,7 +27,7 @@ func (p *Policy) storesPublished() bool {
 func (t *Table) SetVersions(source func(*Route) func(host string) string) {
 	for h := range t.hosts {
 		for _, r := range h.routes() {
-			r.version = source(r)
+			r.publishedVersion = source(r)
 		}
 	}
 }
@@ -35,8 +35,8 @@ func (t *Table) SetVersions(source func(*Route) func(host string) string) {
 // Version returns the part of the cache key that changes with the published site, or "" if the route
 // caches no published files. It must be read before the origin request is sent.
 func (r *Route) Version(host string) string {
-	if !r.cachesPublished || r.version == nil {
+	if !r.cachesPublished || r.publishedVersion == nil {
 		return ""
 	}
-	return r.version(host)
+	return r.publishedVersion(host)
 }

@@ -45,7 +45,7 @@ func (t *Table) compileAddressPurges(hosts []Host) error {
 	}
 	compiled, err := loadHost(Host{Names: []string{"*"}, Policy: Policy{Origin: "purge", PurgeFrom: from}}, 0, false, pageCache{})
 	if err == nil {
-		t.addressPurges.route = compiled.root
+		t.addressPurges.route = compiled.rootRoute
 	}
 	return err
 }
@@ -66,7 +66,7 @@ func (t *Table) PurgeNames(host string, client netip.Addr) (names []string) {
 		return h.names
 	}
 	for _, h := range t.addressPurges.hosts {
-		if h.root.PurgeFrom.Contains(client) {
+		if h.rootRoute.PurgeFrom.Contains(client) {
 			names = append(names, h.names...)
 		}
 	}

@@ -7,7 +7,7 @@ import (
 
 // query is a compiled Query.
 type query struct {
-	active   bool // at least one rule is set
+	hasRules bool // at least one rule is set
 	dropAll  bool // the key omits the whole query
 	allow    []paramName
 	allowAll bool // there is no allow list
@@ -19,8 +19,8 @@ type query struct {
 // percent-decoded name: an origin reads ?%69d=1 as id=1, so treating it as a different parameter would
 // allow cache poisoning.
 type paramName struct {
-	text   string
-	prefix bool
+	text     string
+	isPrefix bool
 }
 
 // These constants limit the work per query. A query that exceeds either is kept unchanged.
@@ -39,14 +39,14 @@ func compileQuery(q *Query) query {
 		out.allow = compileNames(*q.Allow)
 		out.dropAll = len(*q.Allow) == 0
 	}
-	out.active = !out.allowAll || len(out.deny) > 0 || out.sort
+	out.hasRules = !out.allowAll || len(out.deny) > 0 || out.sort
 	return out
 }
 
 func compileNames(names []string) []paramName {
 	out := make([]paramName, len(names))
 	for i, text := range names {
-		out[i].text, out[i].prefix = strings.CutSuffix(text, "*")
+		out[i].text, out[i].isPrefix = strings.CutSuffix(text, "*")
 	}
 	return out
 }
@@ -60,7 +60,7 @@ type parameter struct{ start, nameEnd, end int32 }
 // "&". It allocates only to grow dst.
 func (r *Route) AppendQuery(dst []byte, rawQuery string) []byte {
 	q := &r.query
-	if !q.active {
+	if !q.hasRules {
 		return append(dst, rawQuery...)
 	}
 	if q.dropAll || rawQuery == "" {
@@ -130,7 +130,7 @@ func (n *paramName) matches(raw string) bool {
 		}
 		i += size
 	}
-	return n.prefix || i == len(raw)
+	return n.isPrefix || i == len(raw)
 }
 
 // decodeAt decodes one byte of a query at raw[i], and returns it with its encoded length.

@@ -28,12 +28,12 @@ func (p *Policy) changesAccess() bool {
 // restrictions holds the settings of a route, with its rules applied, that decide whether a request is
 // served.
 type restrictions struct {
-	credentials Credentials
-	allow, deny Addresses
-	methods     []string
-	blocked     bool // a rule responds with an error
-	origin      string
-	fallbacks   []string
+	credentials   Credentials
+	allow, deny   Addresses
+	methods       []string
+	blockedByRule bool // a rule responds with an error
+	origin        string
+	fallbacks     []string
 }
 
 // restrictions returns the restrictions of r.withRules(ruleMask) without creating that route.
@@ -44,7 +44,7 @@ func (r *Route) restrictions(ruleMask uint64) restrictions {
 	}
 	for ; ruleMask != 0; ruleMask &= ruleMask - 1 {
 		rule := &r.ruleState.rules.list[bits.TrailingZeros64(ruleMask)]
-		out.credentials, out.origin = rule.credentials.override(out.credentials), cmp.Or(rule.policy.Origin, out.origin)
+		out.credentials, out.origin = rule.credentials.applyOver(out.credentials), cmp.Or(rule.policy.Origin, out.origin)
 		if rule.access.Allow != nil {
 			out.allow = rule.access.Allow
 		}
@@ -58,7 +58,7 @@ func (r *Route) restrictions(ruleMask uint64) restrictions {
 			out.fallbacks = rule.fallbacks
 		}
 		if rule.respond != nil {
-			out.blocked = rule.respond.Status >= http.StatusBadRequest
+			out.blockedByRule = rule.respond.Status >= http.StatusBadRequest
 			break
 		}
 	}
@@ -69,7 +69,7 @@ func (r *Route) restrictions(ruleMask uint64) restrictions {
 func (s *restrictions) refuses(r *Request) bool {
 	allowsMethod := s.methods == nil || slices.Contains(s.methods, r.Method) ||
 		r.Method == http.MethodHead && slices.Contains(s.methods, http.MethodGet)
-	return s.blocked || !allowsMethod || s.allow != nil && !s.allow.Contains(r.Client) || len(s.deny) > 0 && s.deny.Contains(r.Client)
+	return s.blockedByRule || !allowsMethod || s.allow != nil && !s.allow.Contains(r.Client) || len(s.deny) > 0 && s.deny.Contains(r.Client)
 }
 
 // checkSettings maps each check in Credentials to its configuration, so that the same users

@@ -35,18 +35,18 @@ func compileRewrite(w *Rewrite) *rewriter {
 
 // Target returns raw with the route's rewrite applied, for the route's origin. A prefix rewrite leaves
 // the rest of the target as sent, unless the prefix matches only in canonical form.
-func (r *Route) Target(raw string) string { return r.rewrite.apply(raw, r.captures) }
+func (r *Route) Target(raw string) string { return r.rewrite.apply(raw, r.capturePatterns) }
 
 // TargetAt is like Target, but for the given origin, which may be a fallback.
 func (r *Route) TargetAt(origin, raw string) string {
-	return r.rewriteAt(origin).apply(raw, r.captures)
+	return r.rewriteAt(origin).apply(raw, r.capturePatterns)
 }
 
 // WithSlash adds a trailing slash to the path of a client's target. It reports false if there
 // is one already, or if the result would not lead to the given directory of the origin.
 func (r *Route) WithSlash(origin, raw, directory string) (location string, ok bool) {
 	path, _, _ := strings.Cut(raw, "?")
-	if w := r.rewriteAt(origin); strings.HasSuffix(path, "/") || w != nil && (w.hasFixedPath() || !r.captures.hasPath(path+"/", nil)) {
+	if w := r.rewriteAt(origin); strings.HasSuffix(path, "/") || w != nil && (w.hasFixedPath() || !r.capturePatterns.hasPath(path+"/", nil)) {
 		return "", false
 	}
 	location = path + "/" + raw[len(path):]
@@ -128,7 +128,7 @@ func (b *pathBuffer) rewrittenPath(w *rewriter, raw string, patterns *conditions
 // is rewritten to "/public/{1}/full", /img/...jpg would escape /public.
 func (r *Route) addsDotSegment(raw string, b *pathBuffer) bool {
 	check := func(w *rewriter) bool {
-		return w != nil && w.to != nil && !w.hasFixedPath() && target.HasDotSegment(b.rewrittenPath(w, raw, r.captures))
+		return w != nil && w.to != nil && !w.hasFixedPath() && target.HasDotSegment(b.rewrittenPath(w, raw, r.capturePatterns))
 	}
 	return strings.HasPrefix(raw, "/") && (check(r.rewrite) || len(r.Fallbacks) > 0 && check(r.fallbackRewrite))
 }

@@ -110,13 +110,13 @@ type Route struct {
 	// Respond is the fixed response that edge sends instead of contacting an origin, or nil.
 	Respond *FixedResponse
 
-	ruleState   *ruleMergeState // nil unless HasConditions
-	captures    *conditions     // the patterns whose wildcards a rewrite refers to
-	rewrite     *rewriter
-	redirects   []redirect
-	lifetimes   []lifetime
-	query       query
-	allowHeader string
+	ruleState       *ruleMergeState // nil unless HasConditions
+	capturePatterns *conditions     // the patterns whose wildcards a rewrite refers to
+	rewrite         *rewriter
+	redirects       []redirect
+	lifetimes       []lifetime
+	query           query
+	allowHeader     string
 
 	guardState
 	restrictedVariants *restrictedVariants // see restrictedVariant
@@ -124,7 +124,7 @@ type Route struct {
 	compressTypes []string
 
 	cachesPublished             bool // see Version
-	version                     func(host string) string
+	publishedVersion            func(host string) string
 	requestEdits, responseEdits []Edit
 	securityEdits               []Edit
 	replace                     *Replace

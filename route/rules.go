@@ -73,13 +73,13 @@ type rules struct {
 
 type rule struct {
 	when
-	policy      *Policy
-	respond     *Respond
-	fallbacks   []string
-	access      Clients // a nil list is inherited
-	credentials ownCredentials
-	rateName    string // input for the IDs of its rate limits
-	key         string // its conditions as text, if they belong in the cache key
+	policy       *Policy
+	respond      *Respond
+	fallbacks    []string
+	access       Clients // a nil list is inherited
+	credentials  ownCredentials
+	rateName     string // input for the IDs of its rate limits
+	cacheKeyPart string // its conditions as text, if they belong in the cache key
 }
 
 // ruleMergeState holds the state for merging rules into a Route.
@@ -103,7 +103,7 @@ func compileRules(h *Host) *rules {
 	out := &rules{stats: new(RuleStats), needsCountry: h.needsCountry()}
 	for i := range h.Rules {
 		g := &h.Rules[i]
-		r := rule{when: compileWhen(&g.When), policy: &g.Policy, respond: g.Respond, fallbacks: g.Fallback.resolved().Origins}
+		r := rule{when: compileWhen(&g.When), policy: &g.Policy, respond: g.Respond, fallbacks: g.Fallback.withShorthandsExpanded().Origins}
 		r.access = Clients{Allow: NewAddresses(g.Access.Allow), Deny: NewAddresses(g.Access.Deny)}
 		if g.Access.Rates != nil {
 			r.access.Rates = append([]Bucket{}, compileRates(g.Access.Rates)...)
@@ -111,7 +111,7 @@ func compileRules(h *Host) *rules {
 		text := g.When.text()
 		r.rateName = "rule\x00" + text
 		if g.needsOwnCacheKey() && (r.required.testsMoreThanURL() || r.excluded.testsMoreThanURL()) {
-			r.key = text
+			r.cacheKeyPart = text
 		}
 		out.list = append(out.list, r)
 	}
@@ -180,7 +180,7 @@ func (r *Route) HasConditions() bool { return r.ruleState != nil }
 // RulesAffectCacheKey reports whether requests for one URL may differ in RulesKey.
 func (r *Route) RulesAffectCacheKey() bool {
 	return r.guard != nil && r.guard.hasTryList ||
-		r.ruleState != nil && slices.ContainsFunc(r.ruleState.rules.list, func(g rule) bool { return g.key != "" })
+		r.ruleState != nil && slices.ContainsFunc(r.ruleState.rules.list, func(g rule) bool { return g.cacheKeyPart != "" })
 }
 
 // NeedsCountry reports whether Request.Country must be set.
@@ -288,13 +288,13 @@ func (r *Route) withRules(ruleMask uint64) *Route {
 	}
 	var key strings.Builder
 	var respond *Respond
-	captures, credentials := r.captures, r.Credentials
+	captures, credentials := r.capturePatterns, r.Credentials
 	for ; ruleMask != 0; ruleMask &= ruleMask - 1 {
 		rule := &r.ruleState.rules.list[bits.TrailingZeros64(ruleMask)]
 		policy = merge(&policy, rule.policy)
 		access = rule.overrideAccess(access, r.Host)
-		credentials = rule.credentials.override(credentials)
-		key.WriteString(rule.key)
+		credentials = rule.credentials.applyOver(credentials)
+		key.WriteString(rule.cacheKeyPart)
 		respond = rule.respond
 		if (rule.policy.Rewrite != nil || rule.policy.Fallback.Rewrite != nil && policy.Rewrite == nil) && rule.required.checksPath {
 			captures = &rule.required
@@ -304,8 +304,8 @@ func (r *Route) withRules(ruleMask uint64) *Route {
 	out := compileRoute(policy, r.Preview)
 	out.Host, out.Pattern, out.HostIndex, out.redirects = r.Host, r.Pattern, r.HostIndex, r.redirects
 	out.ClientCA, out.HSTS, out.SharesKeys, out.KeysSince = r.ClientCA, r.HSTS, r.SharesKeys, r.KeysSince
-	out.captures, out.Credentials, out.ForwardAuthHeaders = captures, credentials, r.ForwardAuthHeaders
-	out.version, out.guardState = r.version, r.guardState
+	out.capturePatterns, out.Credentials, out.ForwardAuthHeaders = captures, credentials, r.ForwardAuthHeaders
+	out.publishedVersion, out.guardState = r.publishedVersion, r.guardState
 	out.ruleState = r.ruleState // for NeedsCountry
 	if access.Allow != nil || len(access.Deny)+len(access.Rates) > 0 {
 		out.Access = &access
@@ -413,7 +413,7 @@ func minWildcardCount(patterns []string) int {
 		if strings.HasPrefix(pattern, "/") {
 			w = compilePath(pattern)
 		}
-		n = min(n, w.count())
+		n = min(n, w.wildcardCount())
 	}
 	return n
 }

@@ -27,7 +27,7 @@ func CheckResponseHeader(name, value string) error {
 }
 
 // ServesSite reports whether the route's host has a published site.
-func (r *Route) ServesSite() bool { return r.version != nil }
+func (r *Route) ServesSite() bool { return r.publishedVersion != nil }
 
 // AccessKey is the part of a published file's cache key that changes with the host's
 // restrictions. Without it, a stored rewrite would outlive a reload that protects its target.
@@ -57,8 +57,8 @@ func (h *host) setAccessKey(cfg *Host) {
 // ActiveRules records the rules whose non-path conditions a request matched on arrival. They cannot be
 // evaluated later, because access checks remove and add headers and parameters.
 type ActiveRules struct {
-	bits  uint64
-	known bool
+	ruleMask uint64
+	recorded bool
 }
 
 // Visit is the client request that caused a fetch from a published site.
@@ -126,8 +126,8 @@ func (v *Visit) CheckRewrite(fetched, file string, captured bool) (allowed, shar
 	if !in.bypassesForPublishedFile(fetched, file, checkScope{anyClient: true}) {
 		return true, shared
 	}
-	in.activeRuleMask = v.ActiveRules.bits
-	return v.ActiveRules.known && v.Client.IsValid() && !in.bypassesForPublishedFile(fetched, file, checkScope{}), false
+	in.activeRuleMask = v.ActiveRules.ruleMask
+	return v.ActiveRules.recorded && v.Client.IsValid() && !in.bypassesForPublishedFile(fetched, file, checkScope{}), false
 }
 
 // isFolderPage reports whether file is the index or 404 page of a folder that contains path.
@@ -139,12 +139,12 @@ func isFolderPage(file, path string) bool {
 // bypassesForPublishedFile checks a published file under its own path, and under the paths that the
 // configured rewrites of the host and of the request map to it.
 func (in *accessCheck) bypassesForPublishedFile(fetched, file string, s checkScope) bool {
-	s.origin, s.strict = Published, true
+	s.origin, s.ignoreExceptions = Published, true
 	layout := in.layouts[Published]
 	if layout == nil {
 		return true
 	}
-	for _, w := range []*rewriter{in.effectiveRoute.rewriteAt(Published), in.host.root.rewriteAt(Published)} {
+	for _, w := range []*rewriter{in.effectiveRoute.rewriteAt(Published), in.host.rootRoute.rewriteAt(Published)} {
 		if w == nil {
 			continue
 		}
@@ -180,7 +180,7 @@ func (in *accessCheck) anyClientBypassesRoute(r *Route, ruleMask ruleSet) bool {
 	for rest := ruleMask.matchAllForms | ruleMask.matchSomeForms; ; rest &= rest - 1 {
 		want := r.restrictions(rest & -rest)
 		unreadable := want.methods != nil && !slices.Contains(want.methods, "GET")
-		if unreadable || want.blocked || want.allow != nil || len(want.deny) > 0 || want.credentials.Required() {
+		if unreadable || want.blockedByRule || want.allow != nil || len(want.deny) > 0 || want.credentials.Required() {
 			return true
 		}
 		if rest == 0 {

@@ -13,11 +13,11 @@ import (
 // Table finds the Route of a request. It is immutable and safe for concurrent use; a reload creates a
 // new one.
 type Table struct {
-	exact    map[string]*host // "www.example.com"
-	wildcard map[string]*host // ".example.com" for "*.example.com"
-	catchAll *host            // "*", or nil
-	names    []string
-	secrets  map[*host]Secrets
+	exactHosts    map[string]*host // "www.example.com"
+	wildcardHosts map[string]*host // ".example.com" for "*.example.com"
+	catchAll      *host            // "*", or nil
+	names         []string
+	secrets       map[*host]Secrets
 
 	addressPurges addressPurges
 
@@ -31,9 +31,9 @@ type host struct {
 	// pathSensitive makes Match refuse dot segments, because origins resolve them in different ways.
 	pathSensitive bool
 
-	root             *Route // the route for "/*"
-	exact            map[string]*Route
-	prefix           map[string]*Route
+	rootRoute        *Route // the route for "/*"
+	exactRoutes      map[string]*Route
+	prefixRoutes     map[string]*Route
 	longestPrefixLen int // length of the longest prefix; limits the search in find
 	rules            *rules
 }
@@ -52,7 +52,7 @@ func NewTable(hosts []Host) (*Table, error) {
 		return nil, errors.Join(problems...)
 	}
 	files := pageCache{}
-	t := &Table{exact: make(map[string]*host), wildcard: make(map[string]*host)}
+	t := &Table{exactHosts: make(map[string]*host), wildcardHosts: make(map[string]*host)}
 	for i := range hosts {
 		compiled, err := loadHost(hosts[i], i, false, files)
 		wildcard := compiled
@@ -62,17 +62,17 @@ func NewTable(hosts []Host) (*Table, error) {
 		if err != nil {
 			return nil, err
 		}
-		t.names = append(t.names, compiled.root.Host)
-		if len(compiled.root.PurgeFrom) > 0 {
+		t.names = append(t.names, compiled.rootRoute.Host)
+		if len(compiled.rootRoute.PurgeFrom) > 0 {
 			t.addressPurges.hosts = append(t.addressPurges.hosts, compiled)
 		}
 		for _, name := range compiled.names {
 			if name == "*" {
 				t.catchAll = wildcard
 			} else if suffix, ok := strings.CutPrefix(name, "*"); ok {
-				t.wildcard[suffix] = wildcard
+				t.wildcardHosts[suffix] = wildcard
 			} else {
-				t.exact[name] = compiled
+				t.exactHosts[name] = compiled
 			}
 		}
 	}
@@ -89,7 +89,7 @@ func loadHost(h Host, index int, previews bool, files pageCache) (*host, error) 
 		return nil, err
 	}
 	for _, r := range compiled.routes() {
-		r.owner = compiled
+		r.ownerHost = compiled
 	}
 	compiled.compileGuard(&h)
 	if h.UsesPublished() {
@@ -104,7 +104,7 @@ func (t *Table) Hosts() []string { return t.names }
 // ClientCA returns the client_ca of the host that matches a lower-case name, or "" if there is none.
 func (t *Table) ClientCA(name string) string {
 	if h := t.host(name); h != nil {
-		return h.root.ClientCA
+		return h.rootRoute.ClientCA
 	}
 	return ""
 }
@@ -133,13 +133,13 @@ func (t *Table) host(name string) *host {
 		return nil
 	}
 	name = strings.TrimSuffix(authority.WithoutPort(name), ".")
-	if h := t.exact[name]; h != nil {
+	if h := t.exactHosts[name]; h != nil {
 		return h
 	}
-	if len(t.wildcard) > 0 {
+	if len(t.wildcardHosts) > 0 {
 		for i := 1; i < len(name); i++ {
 			if name[i] == '.' {
-				if h := t.wildcard[name[i:]]; h != nil {
+				if h := t.wildcardHosts[name[i:]]; h != nil {
 					return h
 				}
 			}
@@ -161,7 +161,7 @@ func isPlainHost(name string) bool {
 
 func (h *host) match(sent string) (*Route, error) {
 	if sent == "*" {
-		return h.root, nil
+		return h.rootRoute, nil
 	}
 	path, _, _ := strings.Cut(sent, "?")
 	if h.pathSensitive && target.HasDotSegment(path) {
@@ -171,7 +171,7 @@ func (h *host) match(sent string) (*Route, error) {
 		return nil, ErrNoRoute
 	}
 	raw := h.find(path)
-	if len(h.exact)+len(h.prefix) == 0 || isNormal(path) {
+	if len(h.exactRoutes)+len(h.prefixRoutes) == 0 || isNormal(path) {
 		return raw, nil
 	}
 	var buffer [1024]byte
@@ -188,11 +188,11 @@ func asString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b
 
 // find returns the route with the exact path, or else with its longest prefix, or else the root route.
 func (h *host) find(path string) *Route {
-	if r := h.exact[path]; r != nil {
+	if r := h.exactRoutes[path]; r != nil {
 		return r
 	}
-	if len(h.prefix) == 0 {
-		return h.root
+	if len(h.prefixRoutes) == 0 {
+		return h.rootRoute
 	}
 	if len(path) > h.longestPrefixLen {
 		// Start at the last segment boundary within the longest prefix.
@@ -203,10 +203,10 @@ func (h *host) find(path string) *Route {
 		path = path[:max(end, 0)]
 	}
 	for path != "" {
-		if r := h.prefix[path]; r != nil {
+		if r := h.prefixRoutes[path]; r != nil {
 			return r
 		}
 		path = path[:max(strings.LastIndexByte(path, '/'), 0)]
 	}
-	return h.root
+	return h.rootRoute
 }

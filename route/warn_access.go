@@ -13,7 +13,7 @@ import (
 func WarnAccess(hosts []Host, layouts map[string]*Layout, line func(path string) int, report func(path, warning string)) {
 	for i := range hosts {
 		h := &hosts[i]
-		w := accessWarnings{host: namedPolicy{&h.Policy, fmt.Sprintf("[%d]", i), "the host"}, line: line, reporter: report}
+		w := accessWarnings{host: namedPolicy{&h.Policy, fmt.Sprintf("[%d]", i), "the host"}, lineOf: line, reporter: report}
 		nested := newRouteIndex(h.Routes)
 		for k := range h.Routes {
 			var chain []namedPolicy
@@ -46,8 +46,8 @@ type namedPolicy struct {
 
 type accessWarnings struct {
 	reporter
-	host namedPolicy
-	line func(path string) int
+	host   namedPolicy
+	lineOf func(path string) int
 }
 
 // inheritedOnlyFromHost lists the restrictions that a route inherits from its host, but not from an
@@ -81,7 +81,7 @@ func (w *accessWarnings) warnNotInherited(inner namedPolicy, enclosing []namedPo
 		lost, off := setting.value(outer.Policy)
 		if got, _ := setting.value(w.host.Policy); !off && (got == nil || !slices.Equal(got, lost)) {
 			w.add(inner.at+".path", "%s does not inherit %s from %s (line %d): set it on this route too",
-				inner.name, setting.key, outer.name, w.line(outer.at+"."+setting.key))
+				inner.name, setting.key, outer.name, w.lineOf(outer.at+"."+setting.key))
 		}
 	}
 }
@@ -98,7 +98,7 @@ func (w *accessWarnings) warnInsidePublic(inner namedPolicy, enclosing []namedPo
 		}
 		if i > 0 && (users || signed || ask) {
 			w.add(inner.at+".path", "%s is inside the public %s (line %d), but needs the host's credentials: add public: true to open it, or repeat them on this route",
-				inner.name, p.name, w.line(p.at+".access.public"))
+				inner.name, p.name, w.lineOf(p.at+".access.public"))
 		}
 		return
 	}
@@ -115,7 +115,7 @@ func (w *accessWarnings) warnReplacedDeny(inner namedPolicy, enclosing []namedPo
 	for _, text := range outer.Access.Deny {
 		if p, err := parseNetwork(text); err == nil && (!own.Contains(p.Addr()) || !own.Contains(lastAddr(p))) {
 			w.add(inner.at+".access.deny", "replaces the list of %s (line %d), so %s is not denied here: repeat those entries",
-				outer.name, w.line(outer.at+".access.deny"), text)
+				outer.name, w.lineOf(outer.at+".access.deny"), text)
 			return
 		}
 	}

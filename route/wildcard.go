@@ -70,7 +70,7 @@ func compilePath(pattern string) wildcardPattern {
 		}
 	}
 	if subtree {
-		w.parts = append(w.parts, part{kind: anySubpath, wildcardIndex: w.count()})
+		w.parts = append(w.parts, part{kind: anySubpath, wildcardIndex: w.wildcardCount()})
 	}
 	return w
 }
@@ -93,7 +93,7 @@ func compileFolded(pattern string, star partKind) wildcardPattern {
 
 func compileParts(pattern string, star partKind) (w wildcardPattern) {
 	add := func(kind partKind, size int) {
-		w.parts = append(w.parts, part{kind: kind, wildcardIndex: w.count()})
+		w.parts = append(w.parts, part{kind: kind, wildcardIndex: w.wildcardCount()})
 		pattern = pattern[size:]
 	}
 	for pattern != "" {
@@ -118,7 +118,7 @@ func compileParts(pattern string, star partKind) (w wildcardPattern) {
 	return w
 }
 
-func (w *wildcardPattern) count() (n int) {
+func (w *wildcardPattern) wildcardCount() (n int) {
 	for _, p := range w.parts {
 		if p.kind != literal {
 			n++
@@ -137,7 +137,7 @@ func patternProblem(pattern string, w wildcardPattern) string {
 	switch {
 	case len(pattern) > patternBytesMax:
 		return fmt.Sprintf("is longer than %d bytes", patternBytesMax)
-	case w.count() > wildcardsMax:
+	case w.wildcardCount() > wildcardsMax:
 		return fmt.Sprintf("has more than %d wildcards", wildcardsMax)
 	}
 	return ""

@@ -31,7 +31,7 @@ func TestPathPatterns(t *testing.T) {
 		got := "no"
 		if w.match(test.path, &found) {
 			got = strings.Join(found.all(test.path), "|")
-			if w.count() > 0 {
+			if w.wildcardCount() > 0 {
 				got = "|" + got + "|"
 			}
 		}

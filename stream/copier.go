@@ -34,22 +34,22 @@ var buffers = sync.Pool{New: func() any { return new([bufferBytes]byte) }}
 
 type copier struct {
 	session        *session
-	to             direction
+	direction      direction
 	dst, src       net.Conn
 	rawDst, rawSrc syscall.RawConn // nil for TLS
 	useSplice      bool
 
 	// The result of a read: n bytes in either buffer or pipe, and an error.
-	buffer *[bufferBytes]byte
-	pipe   *pipe
-	n      int
-	err    error
+	buffer    *[bufferBytes]byte
+	pipe      *pipe
+	bytesRead int
+	err       error
 
 	written int // how many of the n bytes have been written
 }
 
 func newCopier(n *session, to direction, dst, src net.Conn) *copier {
-	return &copier{session: n, to: to, dst: dst, src: src, rawDst: rawConn(dst), rawSrc: rawConn(src)}
+	return &copier{session: n, direction: to, dst: dst, src: src, rawDst: rawConn(dst), rawSrc: rawConn(src)}
 }
 
 func rawConn(c net.Conn) (raw syscall.RawConn) {
@@ -66,20 +66,20 @@ func (p *copier) run() error {
 	for p.err == nil {
 		if p.rawSrc == nil { // TLS needs a buffer while it waits
 			p.buffer = buffers.Get().(*[bufferBytes]byte)
-			p.n, p.err = p.src.Read(p.buffer[:])
+			p.bytesRead, p.err = p.src.Read(p.buffer[:])
 		} else if err := p.rawSrc.Read(read); err != nil {
 			return err
 		}
-		p.useSplice = p.n >= spliceThresholdBytes && p.rawDst != nil
+		p.useSplice = p.bytesRead >= spliceThresholdBytes && p.rawDst != nil
 		switch {
-		case p.n == 0:
+		case p.bytesRead == 0:
 		case p.rawDst != nil:
-			if p.rawDst.Write(write) != nil || p.written < p.n {
+			if p.rawDst.Write(write) != nil || p.written < p.bytesRead {
 				return errWrite
 			}
 		default:
-			n, err := p.dst.Write(p.buffer[:p.n])
-			if p.session.countBytes(p.to, n); err != nil {
+			n, err := p.dst.Write(p.buffer[:p.bytesRead])
+			if p.session.countBytes(p.direction, n); err != nil {
 				return errWrite
 			}
 		}
@@ -104,7 +104,7 @@ func (p *copier) read(fd uintptr) bool {
 	case n == 0:
 		p.err = io.EOF
 	default:
-		p.n = n
+		p.bytesRead = n
 	}
 	return true
 }
@@ -122,26 +122,26 @@ func (p *copier) fillPipe(fd int) bool {
 		p.release()
 		return false
 	}
-	p.n, p.err = n, err
+	p.bytesRead, p.err = n, err
 	return true
 }
 
 // write writes the pending data to dst. It returns false if it would block.
 func (p *copier) write(fd uintptr) bool {
-	for p.written < p.n {
+	for p.written < p.bytesRead {
 		var n int
 		var err error
 		if p.pipe != nil {
-			n, err = splice(p.pipe.r, int(fd), p.n-p.written)
+			n, err = splice(p.pipe.r, int(fd), p.bytesRead-p.written)
 			p.session.stream.stats.Spliced.Add(uint64(n))
 		} else {
-			n, err = socketIO(unix.SYS_SENDTO, fd, p.buffer[p.written:p.n])
+			n, err = socketIO(unix.SYS_SENDTO, fd, p.buffer[p.written:p.bytesRead])
 		}
 		if n == 0 {
 			return err != unix.EAGAIN
 		}
 		p.written += n
-		p.session.countBytes(p.to, n)
+		p.session.countBytes(p.direction, n)
 	}
 	return true
 }
@@ -151,9 +151,9 @@ func (p *copier) release() {
 		poison.Put(&buffers, p.buffer, p.buffer[:])
 	}
 	if p.pipe != nil {
-		p.session.stream.proxy.pipes.put(p.pipe, p.written == p.n)
+		p.session.stream.proxy.pipes.put(p.pipe, p.written == p.bytesRead)
 	}
-	p.buffer, p.pipe, p.n, p.written = nil, nil, 0, 0
+	p.buffer, p.pipe, p.bytesRead, p.written = nil, nil, 0, 0
 }
 
 type pipe struct{ r, w int }

@@ -64,7 +64,7 @@ func start(t *testing.T, cfg Config) *fixture {
 	s := f.streams["s"]
 	t.Cleanup(func() {
 		f.Close()
-		left := [...]int{s.openSessions, len(s.addresses), len(s.networks), len(s.tcpSessions), len(s.quic.routes), s.pool.State().Active, f.pipes.inUse}
+		left := [...]int{s.openSessions, len(s.sessionsByAddress), len(s.sessionsByNetwork), len(s.tcpSessions), len(s.quicRoutes.routes), s.pool.State().Active, f.pipes.inUse}
 		if left != [len(left)]int{} {
 			t.Errorf("left after Close: %v", left)
 		}

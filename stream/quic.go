@@ -29,9 +29,9 @@ type quicSession struct {
 
 // quicTable maps the connection IDs of a stream's sessions to endpoints. The zero value is ready.
 type quicTable struct {
-	mu      sync.Mutex
-	routes  map[string]*quicRoute
-	lengths [quicIDBytesMax + 1]int // number of IDs of each length
+	mu              sync.Mutex
+	routes          map[string]*quicRoute
+	idCountByLength [quicIDBytesMax + 1]int // number of IDs of each length
 }
 
 type quicRoute struct {
@@ -47,7 +47,7 @@ func (t *quicTable) add(id string, lease *pool.Lease) {
 	}
 	if t.routes[id] == nil {
 		t.routes[id] = &quicRoute{lease: lease}
-		t.lengths[len(id)]++
+		t.idCountByLength[len(id)]++
 	}
 	t.routes[id].sessions++
 }
@@ -57,7 +57,7 @@ func (t *quicTable) remove(id string) {
 	defer t.mu.Unlock()
 	if t.routes[id].sessions--; t.routes[id].sessions == 0 {
 		delete(t.routes, id)
-		t.lengths[len(id)]--
+		t.idCountByLength[len(id)]--
 	}
 }
 
@@ -66,7 +66,7 @@ func (t *quicTable) remove(id string) {
 func (t *quicTable) find(packet []byte) (*pool.Lease, int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for length, count := range slices.Backward(t.lengths[:]) {
+	for length, count := range slices.Backward(t.idCountByLength[:]) {
 		if count == 0 {
 			continue
 		}
@@ -98,7 +98,7 @@ func connectionIDs(packet []byte, shortBytes int) (destination, source []byte) {
 // followQUIC assigns a new session to the endpoint of an existing QUIC connection, if the first packet
 // has a known connection ID.
 func (u *udpSession) followQUIC(first []byte) {
-	if known, idBytes := u.stream.quic.find(first); known != nil {
+	if known, idBytes := u.stream.quicRoutes.find(first); known != nil {
 		u.lease, _ = known.Clone() // on an error, connect picks an endpoint as usual
 		u.quic.idBytes = idBytes
 		u.stream.stats.Rebindings.Add(1)
@@ -126,9 +126,9 @@ func (u *udpSession) rememberID(id []byte) {
 		return
 	}
 	if len(q.ids) == quicIDsMax {
-		u.stream.quic.remove(q.ids[0])
+		u.stream.quicRoutes.remove(q.ids[0])
 		q.ids = slices.Delete(q.ids, 0, 1)
 	}
 	q.ids = append(q.ids, string(id))
-	u.stream.quic.add(string(id), u.lease)
+	u.stream.quicRoutes.add(string(id), u.lease)
 }

@@ -20,14 +20,14 @@ import (
 const prefixIPv4, prefixIPv6 = 24, 64
 
 type session struct {
-	stream     *stream
-	frontend   frontend
-	addresses  proxyproto.Header
-	network    netip.Prefix // valid once the session counts against its client's limits
-	lease      *pool.Lease
-	startedAt  time.Time
-	bytes      [len(DirectionNames)]atomic.Uint64
-	hadTraffic atomic.Bool // there was traffic since the last sweep
+	stream         *stream
+	frontend       frontend
+	addresses      proxyproto.Header
+	network        netip.Prefix // valid once the session counts against its client's limits
+	lease          *pool.Lease
+	startedAt      time.Time
+	bytesForwarded [len(DirectionNames)]atomic.Uint64
+	hadTraffic     atomic.Bool // there was traffic since the last sweep
 
 	// Used only by the sweep.
 	lastActive, drainingSince time.Time
@@ -68,15 +68,15 @@ func (n *session) checkClient(cfg *settings) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
-	case s.addresses[client] >= cfg.Limits.SessionsPerAddress:
+	case s.sessionsByAddress[client] >= cfg.Limits.SessionsPerAddress:
 		return s.refuse(refusedAddress)
-	case s.networks[network] >= cfg.Limits.SessionsPerPrefix:
+	case s.sessionsByNetwork[network] >= cfg.Limits.SessionsPerPrefix:
 		return s.refuse(refusedPrefix)
 	case !s.proxy.withinRate(s.sessionBucket, network, cfg.Limits.SessionRatePerPrefix):
 		return s.refuse(refusedRate)
 	}
-	s.addresses[client]++
-	s.networks[network]++
+	s.sessionsByAddress[client]++
+	s.sessionsByNetwork[network]++
 	n.network = network
 	return true
 }
@@ -123,7 +123,7 @@ func (n *session) connect(ctx context.Context, dial func(endpoint string) error)
 // countBytes counts forwarded bytes and marks the session as active.
 func (n *session) countBytes(to direction, bytes int) {
 	n.hadTraffic.Store(true)
-	n.bytes[to].Add(uint64(bytes))
+	n.bytesForwarded[to].Add(uint64(bytes))
 	n.stream.stats.Bytes[to].Add(uint64(bytes))
 }
 
@@ -164,7 +164,7 @@ func (n *session) end(reason endReason) {
 	if s.settings.Load().Log {
 		s.log.Info("stream: session ended", "transport", TransportNames[n.frontend.transport], "client", n.addresses.Client,
 			"endpoint", n.lease.Address(), "reason", EndReasonNames[reason], "seconds", time.Since(n.startedAt).Round(time.Millisecond).Seconds(),
-			"to_endpoint", n.bytes[ToEndpoint].Load(), "to_client", n.bytes[ToClient].Load())
+			"to_endpoint", n.bytesForwarded[ToEndpoint].Load(), "to_client", n.bytesForwarded[ToClient].Load())
 	}
 }
 
@@ -178,7 +178,7 @@ func (n *session) release() {
 	defer s.mu.Unlock()
 	s.openSessions--
 	if n.network.IsValid() {
-		s.addresses.decrement(n.addresses.Client.Addr())
-		s.networks.decrement(n.network)
+		s.sessionsByAddress.decrement(n.addresses.Client.Addr())
+		s.sessionsByNetwork.decrement(n.network)
 	}
 }

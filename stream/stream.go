@@ -26,7 +26,7 @@ type stream struct {
 	settings      atomic.Pointer[settings]
 	pool          *pool.Pool
 	resolver      resolver
-	quic          quicTable
+	quicRoutes    quicTable
 	stats         Stats
 	stop          context.CancelFunc            // stops health checks and DNS lookups
 	lastWarning   atomic.Int64                  // when warn last logged, in Unix seconds
@@ -34,11 +34,11 @@ type stream struct {
 
 	sessionBucket, replyBucket uint64 // IDs of the rate limits in Proxy.rates
 
-	mu           sync.Mutex
-	openSessions int // sessions, including those being set up
-	addresses    counts[netip.Addr]
-	networks     counts[netip.Prefix]
-	tcpSessions  map[*tcpSession]struct{}
+	mu                sync.Mutex
+	openSessions      int // sessions, including those being set up
+	sessionsByAddress counts[netip.Addr]
+	sessionsByNetwork counts[netip.Prefix]
+	tcpSessions       map[*tcpSession]struct{}
 }
 
 // settings is a Config with its defaults, prepared for use. Immutable.
@@ -56,7 +56,7 @@ func (p *Proxy) startStream(name string, cfg Config) *stream {
 	s := &stream{
 		proxy: p, name: name, log: p.log.With("stream", name), resolver: resolver{changed: make(chan struct{}, 1)},
 		sessionBucket: xxh3.HashString(name + " sessions"), replyBucket: xxh3.HashString(name + " answers"),
-		addresses: counts[netip.Addr]{}, networks: counts[netip.Prefix]{}, tcpSessions: map[*tcpSession]struct{}{},
+		sessionsByAddress: counts[netip.Addr]{}, sessionsByNetwork: counts[netip.Prefix]{}, tcpSessions: map[*tcpSession]struct{}{},
 	}
 	s.pool, _ = pool.New(cfg.poolConfig(), s.log) // already validated
 	s.apply(cfg)

@@ -77,13 +77,13 @@ func (l *tcpListener) serve() {
 
 type tcpSession struct {
 	session
-	socket          net.Conn // the client's raw connection
-	client          net.Conn // socket, or TLS over it
-	endpoint        net.Conn
-	directionsEnded atomic.Int32 // number of directions that have ended
-	writeFailed     atomic.Bool  // a write has failed
-	keepAlive       bool         // keep-alive is enabled; used only by the sweep
-	closeOnce       sync.Once
+	socket           net.Conn // the client's raw connection
+	client           net.Conn // socket, or TLS over it
+	endpoint         net.Conn
+	directionsEnded  atomic.Int32 // number of directions that have ended
+	writeFailed      atomic.Bool  // a write has failed
+	keepAliveEnabled bool         // keep-alive is enabled; used only by the sweep
+	closeOnce        sync.Once
 }
 
 // acceptTCP returns a session to be served, or resets the connection and returns nil.
@@ -248,8 +248,8 @@ func (t *tcpSession) close(reason endReason) {
 func (t *tcpSession) sweep(now time.Time) {
 	if reason, expired := t.expired(now); expired {
 		t.close(reason)
-	} else if !t.keepAlive {
-		t.keepAlive = true
+	} else if !t.keepAliveEnabled {
+		t.keepAliveEnabled = true
 		for _, c := range [...]net.Conn{t.socket, t.endpoint} {
 			if c, ok := c.(*net.TCPConn); ok {
 				_ = c.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true}) // it may have been closed

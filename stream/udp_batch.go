@@ -62,7 +62,7 @@ type message struct {
 	from        sockaddr
 	data        []byte
 	segmentSize int        // the size of its datagrams; 0 if there is only one
-	local       netip.Addr // destination address, in the socket's family; only on wildcard listeners
+	localAddr   netip.Addr // destination address, in the socket's family; only on wildcard listeners
 }
 
 // datagrams yields the datagrams of the message. An empty one is a datagram too.
@@ -77,7 +77,7 @@ func (m *message) datagrams(yield func([]byte) bool) {
 }
 
 func (m *message) parseControl(control []byte) {
-	m.segmentSize, m.local = 0, netip.Addr{}
+	m.segmentSize, m.localAddr = 0, netip.Addr{}
 	for len(control) >= unix.SizeofCmsghdr {
 		h, data, rest, err := unix.ParseOneSocketControlMessage(control)
 		switch {
@@ -86,9 +86,9 @@ func (m *message) parseControl(control []byte) {
 		case h.Level == unix.SOL_UDP && h.Type == unix.UDP_GRO:
 			m.segmentSize = int(binary.NativeEndian.Uint32(data))
 		case h.Level == unix.IPPROTO_IP && h.Type == unix.IP_PKTINFO:
-			m.local = netip.AddrFrom4([4]byte(data[4:]))
+			m.localAddr = netip.AddrFrom4([4]byte(data[4:]))
 		case h.Level == unix.IPPROTO_IPV6 && h.Type == unix.IPV6_PKTINFO:
-			m.local = netip.AddrFrom16([16]byte(data))
+			m.localAddr = netip.AddrFrom16([16]byte(data))
 		}
 		control = rest
 	}
@@ -97,27 +97,27 @@ func (m *message) parseControl(control []byte) {
 // sourceControl returns the control message that makes m.local the source address of replies.
 func (m *message) sourceControl() []byte {
 	switch {
-	case m.local.Is4():
-		return unix.PktInfo4(&unix.Inet4Pktinfo{Spec_dst: m.local.As4()})
-	case m.local.Is6():
-		return unix.PktInfo6(&unix.Inet6Pktinfo{Addr: m.local.As16()})
+	case m.localAddr.Is4():
+		return unix.PktInfo4(&unix.Inet4Pktinfo{Spec_dst: m.localAddr.As4()})
+	case m.localAddr.Is6():
+		return unix.PktInfo6(&unix.Inet6Pktinfo{Addr: m.localAddr.As16()})
 	}
 	return nil
 }
 
 // datagram is a datagram queued for sending.
 type datagram struct {
-	session         *udpSession
-	header, payload []byte // header is the PROXY header, or nil
+	session              *udpSession
+	proxyHeader, payload []byte // header is the PROXY header, or nil
 }
 
-func (d *datagram) size() int { return len(d.header) + len(d.payload) }
+func (d *datagram) size() int { return len(d.proxyHeader) + len(d.payload) }
 
 type batch struct {
-	inHeaders [batchMessages]mmsghdr
-	in        [batchMessages]message
-	used      int        // number of elements of in that are in use
-	queue     []datagram // the payloads point into b.in
+	inHeaders     [batchMessages]mmsghdr
+	in            [batchMessages]message
+	receivedCount int        // number of elements of in that are in use
+	queue         []datagram // the payloads point into b.in
 
 	outHeaders [batchMessages]mmsghdr
 	out        [batchMessages]struct {
@@ -142,20 +142,20 @@ func newBatch() *batch {
 
 func iovec(b []byte) unix.Iovec { return unix.Iovec{Base: unsafe.SliceData(b), Len: uint64(len(b))} }
 
-func (b *batch) full() bool { return b.used == batchMessages }
+func (b *batch) full() bool { return b.receivedCount == batchMessages }
 
 // receive reads messages into a batch that is not full. They are valid until flush.
 func (b *batch) receive(fd int) ([]message, error) {
-	first := b.used
+	first := b.receivedCount
 	n, err := mmsg(unix.SYS_RECVMMSG, fd, b.inHeaders[first:])
-	b.used += n
-	for i := first; i < b.used; i++ {
+	b.receivedCount += n
+	for i := first; i < b.receivedCount; i++ {
 		h, m := &b.inHeaders[i], &b.in[i]
 		m.data = m.data[:h.bytes]
 		m.parseControl(m.control[:h.Controllen])
 		h.Namelen, h.Controllen = unix.SizeofSockaddrInet6, controlBytes // for the next call
 	}
-	return b.in[first:b.used], err
+	return b.in[first:b.receivedCount], err
 }
 
 // flush sends the queue and empties the batch.
@@ -165,7 +165,7 @@ func (b *batch) flush(to direction, gso bool) {
 	}
 	b.send(b.queue, to, gso)
 	clear(b.queue)
-	b.queue, b.used = b.queue[:0], 0
+	b.queue, b.receivedCount = b.queue[:0], 0
 }
 
 // send sends the datagrams and reports each result to its session.
@@ -212,8 +212,8 @@ func (b *batch) prepare(i int, datagrams []datagram, to direction) {
 	out, h, u := &b.out[i], &b.outHeaders[i], datagrams[0].session
 	out.datagrams, out.iovs = datagrams, out.iovs[:0]
 	for _, d := range datagrams {
-		if d.header != nil {
-			out.iovs = append(out.iovs, iovec(d.header))
+		if d.proxyHeader != nil {
+			out.iovs = append(out.iovs, iovec(d.proxyHeader))
 		}
 		out.iovs = append(out.iovs, iovec(d.payload))
 	}
@@ -221,7 +221,7 @@ func (b *batch) prepare(i int, datagrams []datagram, to direction) {
 	used := 0
 	if to == ToClient {
 		h.Name, h.Namelen = &u.replyTo[0], unix.SizeofSockaddrInet6
-		used = copy(out.control[:], u.replyFrom)
+		used = copy(out.control[:], u.sourceControlMsg)
 	}
 	if len(datagrams) > 1 {
 		*(*unix.Cmsghdr)(unsafe.Pointer(&out.control[used])) = unix.Cmsghdr{Len: uint64(unix.CmsgLen(2)), Level: unix.SOL_UDP, Type: unix.UDP_SEGMENT}

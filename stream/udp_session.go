@@ -27,21 +27,21 @@ const (
 // udpSession is guarded by its worker's lock.
 type udpSession struct {
 	session
-	worker    *udpWorker
-	cfg       *settings // fixed at the start, so a reload cannot change answers, quic or proxy_protocol
-	key       flow
-	socket    int      // connected to the endpoint
-	replyTo   sockaddr // never changes, so replies go only to the address that opened the session
-	replyFrom []byte   // control message with the source address, or nil
-	header    []byte   // the PROXY header, or nil
-	quic      quicSession
+	worker           *udpWorker
+	cfg              *settings // fixed at the start, so a reload cannot change answers, quic or proxy_protocol
+	key              flow
+	socket           int      // connected to the endpoint
+	replyTo          sockaddr // never changes, so replies go only to the address that opened the session
+	sourceControlMsg []byte   // control message with the source address, or nil
+	proxyHeader      []byte   // the PROXY header, or nil
+	quic             quicSession
 
 	repliesLeft     int       // replies that the endpoint may still send
 	waitingSince    time.Time // time of the first request since the last reply
 	resentAt        time.Time // time of the first request at least continuedSendingGap later
 	successReported bool      // a success has been reported to the pool
 	finished        bool
-	reason          endReason
+	endReason       endReason
 }
 
 func (c *settings) isOneWay() bool       { return c.Answers != nil && *c.Answers == 0 }
@@ -61,7 +61,7 @@ func (u *udpSession) open(first []byte) bool {
 		return false
 	}
 	if u.cfg.ProxyProtocol != "" {
-		u.header = u.addresses.AppendDatagram(nil)
+		u.proxyHeader = u.addresses.AppendDatagram(nil)
 	}
 	u.worker.sessions[u.key], u.worker.bySocket[int32(u.socket)] = u, u
 	return true
@@ -104,10 +104,10 @@ func (u *udpSession) recordRequest(addresses proxyproto.Header, payload []byte) 
 	if u.cfg.QUIC {
 		u.recordClientPacketConnID(payload)
 	}
-	if u.header != nil && addresses != u.addresses { // a one-way client has changed its source port
+	if u.proxyHeader != nil && addresses != u.addresses { // a one-way client has changed its source port
 		return datagram{u, addresses.AppendDatagram(nil), payload}
 	}
-	return datagram{u, u.header, payload}
+	return datagram{u, u.proxyHeader, payload}
 }
 
 // readReplies reads the endpoint's datagrams and queues those that may go to the client.
@@ -220,7 +220,7 @@ func (u *udpSession) reportMissingReply() {
 // finish marks the session to be closed after the current flush or sweep.
 func (u *udpSession) finish(reason endReason) {
 	if !u.finished {
-		u.finished, u.reason = true, reason
+		u.finished, u.endReason = true, reason
 		u.worker.finishedSessions = append(u.worker.finishedSessions, u)
 	}
 }
@@ -232,8 +232,8 @@ func (u *udpSession) close() {
 	delete(u.worker.bySocket, int32(u.socket))
 	closeFD(u.socket) // also removes it from the epoll instance
 	for _, id := range u.quic.ids {
-		u.stream.quic.remove(id)
+		u.stream.quicRoutes.remove(id)
 	}
 	u.release()
-	u.end(u.reason)
+	u.end(u.endReason)
 }

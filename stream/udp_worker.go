@@ -121,8 +121,8 @@ func (w *udpWorker) readClients(b *batch) {
 	for i := range messages {
 		m := &messages[i]
 		addresses := proxyproto.Header{Client: m.from.addrPort(), Local: w.listener.boundAddress}
-		if m.local.IsValid() {
-			addresses.Local = netip.AddrPortFrom(m.local.Unmap(), addresses.Local.Port())
+		if m.localAddr.IsValid() {
+			addresses.Local = netip.AddrPortFrom(m.localAddr.Unmap(), addresses.Local.Port())
 		}
 		var u *udpSession
 		for payload := range m.datagrams {
@@ -138,7 +138,7 @@ func (w *udpWorker) readClients(b *batch) {
 
 // sessionFor finds or opens the session of a client's datagram; nil if it is refused.
 func (w *udpWorker) sessionFor(s *stream, cfg *settings, m *message, addresses proxyproto.Header, payload []byte) *udpSession {
-	key := flow{client: addresses.Client, local: m.local}
+	key := flow{client: addresses.Client, local: m.localAddr}
 	if cfg.isOneWay() { // senders such as logger use a new port for each message
 		key.client = netip.AddrPortFrom(key.client.Addr(), 0)
 	}
@@ -154,7 +154,7 @@ func (w *udpWorker) sessionFor(s *stream, cfg *settings, m *message, addresses p
 	if u == nil {
 		u = &udpSession{
 			session: session{stream: s, frontend: w.listener.key, addresses: addresses, lease: lease},
-			worker:  w, cfg: cfg, key: key, replyTo: m.from, replyFrom: m.sourceControl(),
+			worker:  w, cfg: cfg, key: key, replyTo: m.from, sourceControlMsg: m.sourceControl(),
 		}
 		if u.open(payload) {
 			return u

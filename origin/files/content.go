@@ -27,8 +27,8 @@ const (
 
 // contentInfo is the result of scanning a file.
 type contentInfo struct {
-	etag string // the ETag, without quotes
-	utf8 bool
+	etag   string // the ETag, without quotes
+	isUTF8 bool
 }
 
 // fileVersion identifies a file, and changes when the file is modified.
@@ -102,7 +102,7 @@ func scanFile(f *os.File, info fs.FileInfo) (contentInfo, error) {
 		off += int64(n)
 		if err == io.EOF {
 			sum := hash.Sum128().Bytes()
-			return contentInfo{etag: fmt.Sprintf("%x", sum[:]), utf8: text.UTF8()}, nil
+			return contentInfo{etag: fmt.Sprintf("%x", sum[:]), isUTF8: text.UTF8()}, nil
 		}
 		if err != nil {
 			return contentInfo{}, err

@@ -173,7 +173,7 @@ func (d directoryHandle) serveFile(r *http.Request, name string, f *os.File, inf
 		_ = f.Close() // the earlier error matters more
 		return nil, err
 	}
-	h := http.Header{"Content-Type": {contentType(name, plain.utf8)}, "Accept-Ranges": {"bytes"}}
+	h := http.Header{"Content-Type": {contentType(name, plain.isUTF8)}, "Accept-Ranges": {"bytes"}}
 	if d.cfg.CacheControl != "" {
 		h["Cache-Control"] = []string{d.cfg.CacheControl}
 	}
@@ -189,7 +189,7 @@ func (d directoryHandle) serveFile(r *http.Request, name string, f *os.File, inf
 			}
 		}
 	}
-	setSVGZEncoding(h, name, plain.utf8)
+	setSVGZEncoding(h, name, plain.isUTF8)
 	tag := `"` + plain.etag + `"`
 	if recentlyModified(info, now) {
 		tag = "W/" + tag

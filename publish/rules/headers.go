@@ -15,8 +15,8 @@ import (
 )
 
 type headerBlock struct {
-	from  source
-	lines []headerLine
+	source source
+	lines  []headerLine
 }
 
 type headerLine struct {
@@ -55,14 +55,14 @@ func (s *Set) parseHeaders(text string) error {
 			return unsupportedAccessControlError(HeadersFile, i+1, "Basic-Auth")
 		case isPathLine(line):
 			if block, unsupported = newHeaderBlock(line); unsupported == nil {
-				fatal = s.headers.add(block.from, block)
+				fatal = s.headers.add(block.source, block)
 			}
 		case block == nil:
 			unsupported = errors.New("there is no supported path above this header")
 		default:
 			if unsupported = block.add(line); unsupported == nil {
-				fatal = size.add(&block.from, len(line))
-				s.headers.bytes += itemBytes + len(line)
+				fatal = size.add(&block.source, len(line))
+				s.headers.memoryBytes += itemBytes + len(line)
 			}
 		}
 		if fatal != nil {
@@ -90,7 +90,7 @@ func newHeaderBlock(line string) (*headerBlock, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &headerBlock{from: from}, nil
+	return &headerBlock{source: from}, nil
 }
 
 func (b *headerBlock) add(line string) error {
@@ -104,7 +104,7 @@ func (b *headerBlock) add(line string) error {
 		return err
 	case slices.Contains(reservedHeaders, name) || strings.HasSuffix(name, "-Cache-Control"):
 		return fmt.Errorf("%.80s cannot be set by a site", name)
-	case b.from.hasPlaceholderIn(value):
+	case b.source.hasPlaceholderIn(value):
 		return errors.New("placeholders in header values are not supported")
 	}
 	b.lines = append(b.lines, headerLine{name, value, remove})

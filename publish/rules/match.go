@@ -71,7 +71,7 @@ func parseSource(text string) (s source, err error) {
 }
 
 // bytes estimates the memory that s refers to.
-func (s *source) bytes() int {
+func (s *source) memoryBytes() int {
 	n := len(s.host) + len(s.exactPath)
 	if s.pattern != nil {
 		n += len(s.pattern.prefix)
@@ -85,18 +85,18 @@ func (s *source) bytes() int {
 // hasPlaceholderIn reports whether text contains one of the source's placeholders.
 func (s *source) hasPlaceholderIn(text string) bool {
 	return s.pattern != nil && slices.ContainsFunc(placeholder.FindAllString(text, -1), func(name string) bool {
-		return s.pattern.index(name[1:]) >= 0
+		return s.pattern.wildcardIndex(name[1:]) >= 0
 	})
 }
 
 // table holds the rules of one file.
 type table[T any] struct {
-	rules       []entry[T]
-	byExactPath map[string][]int // indexes into rules, by path
-	patterns    []int
-	hasHosts    bool
-	matchCost   int // sum of pattern.matchCost
-	bytes       int // see Set.Bytes
+	rules          []entry[T]
+	byExactPath    map[string][]int // indexes into rules, by path
+	patternIndexes []int
+	hasHosts       bool
+	matchCost      int // sum of pattern.matchCost
+	memoryBytes    int // see Set.Bytes
 }
 
 type entry[T any] struct {
@@ -108,14 +108,14 @@ func (t *table[T]) add(s source, action T) error {
 	if t.byExactPath == nil {
 		t.byExactPath = map[string][]int{}
 	}
-	if t.bytes += ruleBytes + s.bytes(); s.pattern == nil {
+	if t.memoryBytes += ruleBytes + s.memoryBytes(); s.pattern == nil {
 		t.byExactPath[s.exactPath] = append(t.byExactPath[s.exactPath], len(t.rules))
 	} else {
-		t.patterns = append(t.patterns, len(t.rules))
+		t.patternIndexes = append(t.patternIndexes, len(t.rules))
 		t.matchCost += s.pattern.matchCost()
 	}
 	t.rules, t.hasHosts = append(t.rules, entry[T]{s, action}), t.hasHosts || s.host != ""
-	if len(t.patterns) > patternsMax || len(t.rules)-len(t.patterns) > exactRulesMax {
+	if len(t.patternIndexes) > patternsMax || len(t.rules)-len(t.patternIndexes) > exactRulesMax {
 		return fmt.Errorf("too many rules: the limits are %d exact paths and %d patterns", exactRulesMax, patternsMax)
 	}
 	return nil
@@ -127,7 +127,7 @@ func (t *table[T]) matching(u URL) (found []*entry[T]) {
 		return nil
 	}
 	path, host := canonical(u.Path), strings.TrimSuffix((&url.URL{Host: u.Host}).Hostname(), ".")
-	candidates := slices.Concat(t.byExactPath[strings.TrimSuffix(path, "/")], t.patterns)
+	candidates := slices.Concat(t.byExactPath[strings.TrimSuffix(path, "/")], t.patternIndexes)
 	slices.Sort(candidates)
 	for _, i := range candidates {
 		e := &t.rules[i]

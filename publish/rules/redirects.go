@@ -18,11 +18,11 @@ import (
 
 type redirect struct {
 	// The parts of the target. server is "" or a scheme and host, and never has placeholders.
-	server, path, query, fragment string
-	status                        int
-	force                         bool
-	trailingSlash                 bool // the source was written with a trailing slash
-	line                          int32
+	schemeAndHost, path, query, fragment string
+	status                               int
+	force                                bool
+	trailingSlash                        bool // the source was written with a trailing slash
+	line                                 int32
 }
 
 var (
@@ -45,7 +45,7 @@ func (s *Set) parseRedirects(text string) error {
 		} else if err := s.redirects.add(from, to); err != nil {
 			return textfile.ErrorAt(RedirectsFile, number, err)
 		} else {
-			s.redirects.bytes += len(to.path) + len(to.query) + len(to.fragment)
+			s.redirects.memoryBytes += len(to.path) + len(to.query) + len(to.fragment)
 			s.hasErrorRules = s.hasErrorRules || to.status >= http.StatusBadRequest
 		}
 	}
@@ -73,21 +73,21 @@ func parseRedirect(words []string) (from source, to redirect, err error) {
 }
 
 func (r *redirect) parseTarget(text string) error {
-	r.server = absoluteURL.FindString(text)
-	server, err := url.Parse(r.server)
+	r.schemeAndHost = absoluteURL.FindString(text)
+	server, err := url.Parse(r.schemeAndHost)
 	switch {
 	case !utf8.ValidString(text):
 		return errNotUTF8
 	case len(text) > urlBytesMax || len(placeholder.FindAllString(text, -1)) > placeholdersMax:
 		return fmt.Errorf("the target has more than %d bytes or %d placeholders", urlBytesMax, placeholdersMax)
-	case r.server == "" && (schemePrefixPattern.MatchString(text) || strings.Trim(text, "0123456789!") == ""):
+	case r.schemeAndHost == "" && (schemePrefixPattern.MatchString(text) || strings.Trim(text, "0123456789!") == ""):
 		return errors.New("the target must be a path, or a URL with http or https")
-	case r.server != "" && r.status/100 != 3:
+	case r.schemeAndHost != "" && r.status/100 != 3:
 		return errors.New("proxying to a URL is not supported: add a route with an origin to the configuration")
-	case r.server != "" && (err != nil || server.Hostname() == "" || unsafeInURL.MatchString(r.server)):
+	case r.schemeAndHost != "" && (err != nil || server.Hostname() == "" || unsafeInURL.MatchString(r.schemeAndHost)):
 		return errors.New("the target's host must be an ASCII name without placeholders")
 	}
-	text, r.fragment, _ = strings.Cut(escapeUnsafe(text[len(r.server):]), "#")
+	text, r.fragment, _ = strings.Cut(escapeUnsafe(text[len(r.schemeAndHost):]), "#")
 	r.path, r.query, _ = strings.Cut(text, "?")
 	return nil
 }
@@ -130,10 +130,10 @@ func (s *Set) Redirect(u URL) (Match, bool) {
 		if to.status/100 != 3 {
 			return m, true
 		}
-		if (to.server == "" || strings.EqualFold(to.server, u.Scheme+"://"+u.Host)) && canonical(to.path) == canonical(u.Path) {
+		if (to.schemeAndHost == "" || strings.EqualFold(to.schemeAndHost, u.Scheme+"://"+u.Host)) && canonical(to.path) == canonical(u.Path) {
 			continue
 		}
-		m.Location = to.server + to.path
+		m.Location = to.schemeAndHost + to.path
 		if query := strings.Trim(to.query+"&"+escapeUnsafe(u.Query), "&"); query != "" {
 			m.Location += "?" + query
 		}
@@ -165,7 +165,7 @@ func (s *Set) ReportShadowed(hides func(name string, m Match) bool) Report {
 			continue
 		}
 		m, to := matchOf(e, e.exactPath)
-		if to.status/100 == 3 && to.server == "" && strings.TrimSuffix(canonical(to.path), "/") == e.exactPath {
+		if to.status/100 == 3 && to.schemeAndHost == "" && strings.TrimSuffix(canonical(to.path), "/") == e.exactPath {
 			continue // it only adds or removes a trailing slash, which the file determines
 		}
 		name, _ := url.PathUnescape(strings.TrimPrefix(e.exactPath, "/")) // the canonical form is valid
@@ -186,7 +186,7 @@ func (r redirect) expand(from *source, path string) redirect {
 		from.pattern.match(canonical(path), &captures)
 		fill := func(text string, escape func(string) string) string {
 			return placeholder.ReplaceAllStringFunc(text, func(name string) string {
-				if i := from.pattern.index(name[1:]); i >= 0 {
+				if i := from.pattern.wildcardIndex(name[1:]); i >= 0 {
 					return escape(captures[i])
 				}
 				return name
@@ -194,7 +194,7 @@ func (r redirect) expand(from *source, path string) redirect {
 		}
 		r.path, r.query, r.fragment = fill(r.path, escapeUnsafe), fill(r.query, queryEscaper.Replace), fill(r.fragment, escapeUnsafe)
 	}
-	if r.server == "" || r.path != "" {
+	if r.schemeAndHost == "" || r.path != "" {
 		r.path = "/" + strings.TrimLeft(r.path, "/") // "//name" would be another host
 	}
 	return r

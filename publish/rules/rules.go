@@ -78,7 +78,7 @@ const (
 
 // Bytes returns an upper estimate of the memory that the rules take.
 func (s *Set) Bytes() int {
-	return (s.textBytes + s.redirects.bytes + s.headers.bytes + len(s.Unsupported)*ruleBytes) * 5 / 4 // allocations are rounded up
+	return (s.textBytes + s.redirects.memoryBytes + s.headers.memoryBytes + len(s.Unsupported)*ruleBytes) * 5 / 4 // allocations are rounded up
 }
 
 // legacyPatternsMax is the value of patternsMax in release e3fe6ce.
@@ -86,7 +86,7 @@ const legacyPatternsMax = 200
 
 // ExceedsLegacyPatternLimit reports whether an older release would refuse the files.
 func (s *Set) ExceedsLegacyPatternLimit() bool {
-	return max(len(s.redirects.patterns), len(s.headers.patterns)) > legacyPatternsMax
+	return max(len(s.redirects.patternIndexes), len(s.headers.patternIndexes)) > legacyPatternsMax
 }
 
 // DependsOnHost reports whether a rule is limited to one host name.
