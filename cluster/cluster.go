@@ -90,14 +90,14 @@ type Cluster struct {
 	protocols   protocols
 	stats       Stats
 
-	report        atomic.Pointer[Report] // the latest result of hooks.Report
+	latestReport  atomic.Pointer[Report] // the latest result of hooks.Report
 	lastHeartbeat atomic.Pointer[[]byte] // encoded
 	heartbeatMu   sync.Mutex             // held from reading the phase to sending it, so that heartbeats keep their order
 	startedAt     time.Time
 	cancel        context.CancelCauseFunc // stops Run
 	metaChanged   chan struct{}           // capacity 1; signals a change of this node's metadata
-	rejoin        chan struct{}           // capacity 1; starts a join round now
-	events        chan logEvent           // queued by memberlist's callbacks
+	rejoinNow     chan struct{}           // capacity 1; starts a join round now
+	logEvents     chan logEvent           // queued by memberlist's callbacks
 
 	nodesMax int64 // NodesMax, except in tests
 	// refusedGroupSize is the size of this node's group when a full cluster refused it, or 0.
@@ -145,7 +145,7 @@ func open(cfg Config, hooks Hooks, log *slog.Logger, n network) (*Cluster, error
 		handlers:    make(map[uint8]Handler),
 		peers:       peers{streams: make(map[string]*stream), dials: make(map[string]*dialState)},
 		protocols:   protocols{listeners: make(map[string]*listener), conns: make(map[*Conn]struct{})},
-		metaChanged: make(chan struct{}, 1), rejoin: make(chan struct{}, 1), events: make(chan logEvent, eventsMax),
+		metaChanged: make(chan struct{}, 1), rejoinNow: make(chan struct{}, 1), logEvents: make(chan logEvent, eventsMax),
 		members: make(map[string]*Member),
 	}
 	c.facts = newFacts(cfg.Name, filepath.Join(cfg.Dir, factsFile), &c.stats)
@@ -170,15 +170,15 @@ func open(cfg Config, hooks Hooks, log *slog.Logger, n network) (*Cluster, error
 			c.members[m.Name] = m
 		}
 	}
-	c.gossiper = c.newGossiper(preset(cfg.Preset).RetransmitMult)
+	c.gossiper = c.newGossiper(memberlistPreset(cfg.Preset).RetransmitMult)
 	boot := incrementBootCount(cfg.Dir, log)
 	if c.transport, err = newTransport(n, cfg.Listen, &c.stats); err != nil {
 		return nil, err
 	}
-	if c.transport.advertise, err = c.advertiseAddress(); err != nil {
+	if c.transport.advertisedAddr, err = c.advertiseAddress(); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
-	c.self = Member{Name: cfg.Name, BootCount: boot, Self: true, Status: Alive, StatusChangedAt: time.Now(), Phase: Joining, Address: c.transport.advertise, Release: protocolLevel}
+	c.self = Member{Name: cfg.Name, BootCount: boot, Self: true, Status: Alive, StatusChangedAt: time.Now(), Phase: Joining, Address: c.transport.advertisedAddr, Release: protocolLevel}
 	c.updateSelf(cfg)
 	c.self.processID = rand.Uint64()
 	return c, nil
@@ -188,14 +188,14 @@ func open(cfg Config, hooks Hooks, log *slog.Logger, n network) (*Cluster, error
 func (c *Cluster) updateSelf(cfg Config) {
 	c.self.Site, c.self.Place, c.self.Version = cfg.Site, cfg.place(), cfg.Version
 	c.self.Weight, c.self.SharesCache = *cfg.Weight, *cfg.Share
-	c.self.PublicAddresses = cfg.publicAddresses(c.transport.advertise.Addr())
+	c.self.PublicAddresses = cfg.publicAddresses(c.transport.advertisedAddr.Addr())
 }
 
 // Close releases the port that New opened. It is needed only if Run is not called.
 func (c *Cluster) Close() error { return c.transport.Shutdown() }
 
 // Address returns the address that this node advertises to other nodes.
-func (c *Cluster) Address() netip.AddrPort { return c.transport.advertise }
+func (c *Cluster) Address() netip.AddrPort { return c.transport.advertisedAddr }
 
 // Check returns an error if Apply would reject the configuration.
 func (c *Cluster) Check(cfg Config) error {
@@ -229,13 +229,13 @@ func (c *Cluster) Apply(cfg Config) error {
 			}
 		}
 	}
-	c.dropUntrusted()
+	c.closeUntrustedStreams()
 	c.mu.Lock()
 	c.cfg.Seeds = cfg.Seeds
 	c.updateSelf(cfg)
 	c.mu.Unlock()
 	wakeUp(c.metaChanged)
-	wakeUp(c.rejoin)
+	wakeUp(c.rejoinNow)
 	return nil
 }
 
@@ -299,7 +299,7 @@ func (c *Cluster) Members() []Member {
 		all = append(all, *m)
 	}
 	c.mu.RUnlock()
-	if r := c.report.Load(); r != nil {
+	if r := c.latestReport.Load(); r != nil {
 		all[0].Report, all[0].ReportAt = *r, now
 	}
 	for i := range all {

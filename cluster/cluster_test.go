@@ -95,25 +95,25 @@ func TestRestartJoinsSavedPeers(t *testing.T) {
 
 // recorder counts the messages that a handler receives.
 type recorder struct {
-	mu  sync.Mutex
-	got map[string]int
+	mu            sync.Mutex
+	messageCounts map[string]int
 }
 
 func (h *recorder) handle(from string, msg []byte) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.got == nil {
-		h.got = make(map[string]int)
+	if h.messageCounts == nil {
+		h.messageCounts = make(map[string]int)
 	}
 	key := from + ":" + string(msg)
-	h.got[key]++
-	return h.got[key] == 1
+	h.messageCounts[key]++
+	return h.messageCounts[key] == 1
 }
 
 func (h *recorder) count(key string) int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.got[key]
+	return h.messageCounts[key]
 }
 
 func TestMessages(t *testing.T) {

@@ -170,8 +170,8 @@ func FuzzFacts(f *testing.F) {
 				t.Error(r.err, again, fact)
 			}
 		}
-		if sum != facts.digest || size != facts.bytes {
-			t.Errorf("digest %x, want %x; %d bytes, want %d", facts.digest, sum, facts.bytes, size)
+		if sum != facts.digest || size != facts.encodedBytes {
+			t.Errorf("digest %x, want %x; %d bytes, want %d", facts.digest, sum, facts.encodedBytes, size)
 		}
 	})
 }
@@ -226,8 +226,8 @@ func TestFactsAreBounded(t *testing.T) {
 	for ; err == nil && n < 2*FactsMax; n++ {
 		err = f.Set(KindTXT, strings.Repeat("k", 200)+string(rune('a'+n%26))+time.Duration(n).String(), make([]byte, FactValueBytesMax), time.Time{})
 	}
-	if !errors.Is(err, ErrTooManyFacts) || f.bytes > FactsBytesMax {
-		t.Errorf("%d facts of %d bytes: %v", n, f.bytes, err)
+	if !errors.Is(err, ErrTooManyFacts) || f.encodedBytes > FactsBytesMax {
+		t.Errorf("%d facts of %d bytes: %v", n, f.encodedBytes, err)
 	}
 	if err := f.Set(KindTXT, strings.Repeat("k", 256), nil, time.Time{}); err == nil {
 		t.Error("a key of 256 bytes was taken")

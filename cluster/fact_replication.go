@@ -45,14 +45,14 @@ type Facts struct {
 	watchers  map[FactKind][]func([]Fact)
 	changed   chan FactKind // capacity 1; wakes run
 
-	mu           sync.RWMutex
-	entries      map[factID]*Fact
-	digest       uint64 // sum of the hashes of all entries
-	bytes        int    // encoded size of all entries
-	dirty        bool
-	changedKinds map[FactKind]bool // kinds whose watchers have yet to be called
-	peers        map[string]*syncState
-	saveMu       sync.Mutex // serialises writes to the file; locked before mu
+	mu              sync.RWMutex
+	entries         map[factID]*Fact
+	digest          uint64 // sum of the hashes of all entries
+	encodedBytes    int    // encoded size of all entries
+	dirty           bool
+	changedKinds    map[FactKind]bool // kinds whose watchers have yet to be called
+	syncStateByPeer map[string]*syncState
+	saveMu          sync.Mutex // serialises writes to the file; locked before mu
 }
 
 type factID struct {
@@ -71,7 +71,7 @@ func newFacts(node, path string, stats *Stats) *Facts {
 	return &Facts{
 		node: node, path: path, stats: stats, broadcast: func([]byte) {},
 		watchers: make(map[FactKind][]func([]Fact)), changed: make(chan FactKind, 1),
-		entries: make(map[factID]*Fact), changedKinds: make(map[FactKind]bool), peers: make(map[string]*syncState),
+		entries: make(map[factID]*Fact), changedKinds: make(map[FactKind]bool), syncStateByPeer: make(map[string]*syncState),
 	}
 }
 
@@ -158,7 +158,7 @@ func (f *Facts) put(fact *Fact) bool {
 	if old != nil {
 		size -= old.size()
 	}
-	if old == nil && len(f.entries) >= FactsMax || size > 0 && f.bytes+size > FactsBytesMax {
+	if old == nil && len(f.entries) >= FactsMax || size > 0 && f.encodedBytes+size > FactsBytesMax {
 		f.stats.FactsRefused.Add(1)
 		return false
 	}
@@ -166,7 +166,7 @@ func (f *Facts) put(fact *Fact) bool {
 		f.digest -= old.hash()
 	}
 	f.digest += fact.hash()
-	f.bytes += size
+	f.encodedBytes += size
 	f.entries[id] = fact
 	f.dirty = true
 	f.changedKinds[fact.Kind] = true
@@ -204,17 +204,17 @@ func (f *Facts) shouldSync(peer string, theirs uint64, now time.Time) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if theirs == f.digest {
-		delete(f.peers, peer)
+		delete(f.syncStateByPeer, peer)
 		return false
 	}
-	e := f.peers[peer]
+	e := f.syncStateByPeer[peer]
 	if e == nil || e.localDigest != f.digest || e.peerDigest != theirs {
 		if e == nil {
-			if len(f.peers) >= knownNodesMax { // entries of removed nodes accumulate
-				clear(f.peers)
+			if len(f.syncStateByPeer) >= knownNodesMax { // entries of removed nodes accumulate
+				clear(f.syncStateByPeer)
 			}
 			e = &syncState{nextSyncAt: now}
-			f.peers[peer] = e
+			f.syncStateByPeer[peer] = e
 		}
 		e.localDigest, e.peerDigest, e.backoff = f.digest, theirs, factsSyncInterval
 	}
@@ -298,7 +298,7 @@ func (f *Facts) expire(now time.Time) {
 	for id, fact := range f.entries {
 		if !fact.Expires.IsZero() && now.After(fact.Expires) {
 			f.digest -= fact.hash()
-			f.bytes -= fact.size()
+			f.encodedBytes -= fact.size()
 			delete(f.entries, id)
 			f.dirty = true
 			f.changedKinds[id.kind] = true
@@ -412,6 +412,6 @@ func decodeFact(r *reader) *Fact {
 		r.b, r.err = nil, fmt.Errorf("cluster: state entry is too large (%d bytes)", n)
 		return fact
 	}
-	fact.Value = append([]byte(nil), r.take(n)...)
+	fact.Value = append([]byte(nil), r.readBytes(n)...)
 	return fact
 }

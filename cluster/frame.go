@@ -143,7 +143,7 @@ func decodeHeartbeat(b []byte) (h heartbeat, err error) {
 	if length > positionBytesMax {
 		return h, fmt.Errorf("cluster: purge position is too large (%d bytes)", length)
 	}
-	h.report.Position = append([]byte(nil), r.take(length)...)
+	h.report.Position = append([]byte(nil), r.readBytes(length)...)
 	if r.err == nil && len(r.b) > 0 {
 		h.uptime = time.Duration(min(r.uint64(), 1<<40)) * time.Millisecond
 	}

@@ -23,7 +23,7 @@ const (
 // gossiper holds the memberlist instance and implements its delegates.
 type gossiper struct {
 	c          *Cluster
-	list       atomic.Pointer[memberlist.Memberlist]
+	memberlist atomic.Pointer[memberlist.Memberlist]
 	queue      memberlist.TransmitLimitedQueue
 	inbox      chan []byte
 	aliveCount atomic.Int64 // live members, including this node
@@ -44,7 +44,7 @@ func (c *Cluster) newGossiper(mult int) *gossiper {
 }
 
 // preset returns memberlist's timing settings for a preset name.
-func preset(name string) *memberlist.Config {
+func memberlistPreset(name string) *memberlist.Config {
 	switch name {
 	case "wan":
 		conf := memberlist.DefaultWANConfig()
@@ -58,10 +58,10 @@ func preset(name string) *memberlist.Config {
 
 // start starts memberlist, whose goroutines run until its Shutdown.
 func (g *gossiper) start(keyring *memberlist.Keyring) error {
-	conf := preset(g.c.cfg.Preset)
+	conf := memberlistPreset(g.c.cfg.Preset)
 	conf.Name, conf.Label, conf.Keyring = g.c.cfg.Name, g.c.cfg.Label, keyring
 	conf.Transport = g.c.transport
-	conf.AdvertiseAddr, conf.AdvertisePort = g.c.transport.advertise.Addr().String(), int(g.c.transport.advertise.Port())
+	conf.AdvertiseAddr, conf.AdvertisePort = g.c.transport.advertisedAddr.Addr().String(), int(g.c.transport.advertisedAddr.Port())
 	conf.Delegate, conf.Events, conf.Alive, conf.Conflict, conf.Merge = g, g, g, g, g
 	conf.Logger = log.New(&logAdapter{log: g.c.log, stats: &g.c.stats}, "", 0)
 	conf.EnableCompression = false // messages are small or encrypted, so compression gains nothing
@@ -71,7 +71,7 @@ func (g *gossiper) start(keyring *memberlist.Keyring) error {
 	if err != nil {
 		return err
 	}
-	g.list.Store(list)
+	g.memberlist.Store(list)
 	return nil
 }
 

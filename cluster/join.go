@@ -37,7 +37,7 @@ func (c *Cluster) runJoinLoop(ctx context.Context) {
 		tried, err := c.joinRound(ctx)
 		alone := c.gossiper.aliveCount.Load() <= 1
 		c.mu.Lock()
-		c.discovery.noTargets = c.discovery.noTargets || tried == 0 && err == nil && alone
+		c.discovery.noJoinTargets = c.discovery.noJoinTargets || tried == 0 && err == nil && alone
 		c.mu.Unlock()
 		switch {
 		case ctx.Err() != nil:
@@ -62,7 +62,7 @@ func (c *Cluster) runJoinLoop(ctx context.Context) {
 			timer.Stop()
 			return
 		case <-timer.C:
-		case <-c.rejoin:
+		case <-c.rejoinNow:
 			timer.Stop()
 		}
 	}
@@ -76,7 +76,7 @@ func (c *Cluster) seeds() []string {
 
 // join exchanges membership state with the node at an address.
 func (c *Cluster) join(to netip.AddrPort) error {
-	_, err := c.gossiper.list.Load().Join([]string{to.String()})
+	_, err := c.gossiper.memberlist.Load().Join([]string{to.String()})
 	return err
 }
 
@@ -120,7 +120,7 @@ func flattenError(err error) string {
 // joinTargets returns the addresses of seeds and known nodes that are not alive, or that may not know
 // this node.
 func (c *Cluster) joinTargets(ctx context.Context) ([]netip.AddrPort, error) {
-	unaware := c.unawarePeers(time.Now())
+	unaware := c.peersUnawareOfSelf(time.Now())
 	c.mu.RLock()
 	seeds := c.cfg.Seeds
 	alive := map[netip.AddrPort]bool{c.self.Address: true}

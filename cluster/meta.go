@@ -89,7 +89,7 @@ func decodeMeta(b []byte) (m meta, err error) {
 	}
 	for range n {
 		length := int(r.byte())
-		ip, ok := netip.AddrFromSlice(r.take(length))
+		ip, ok := netip.AddrFromSlice(r.readBytes(length))
 		if !ok {
 			return m, errTruncatedMessage
 		}
@@ -134,7 +134,7 @@ type reader struct {
 }
 
 // take returns the next n bytes without copying them, or nil if fewer remain.
-func (r *reader) take(n int) []byte {
+func (r *reader) readBytes(n int) []byte {
 	if n < 0 || n > len(r.b) {
 		r.b, r.err = nil, errTruncatedMessage
 		return nil
@@ -145,28 +145,28 @@ func (r *reader) take(n int) []byte {
 }
 
 func (r *reader) byte() byte {
-	if b := r.take(1); b != nil {
+	if b := r.readBytes(1); b != nil {
 		return b[0]
 	}
 	return 0
 }
 
 func (r *reader) uint16() uint16 {
-	if b := r.take(2); b != nil {
+	if b := r.readBytes(2); b != nil {
 		return binary.BigEndian.Uint16(b)
 	}
 	return 0
 }
 
 func (r *reader) uint32() uint32 {
-	if b := r.take(4); b != nil {
+	if b := r.readBytes(4); b != nil {
 		return binary.BigEndian.Uint32(b)
 	}
 	return 0
 }
 
 func (r *reader) uint64() uint64 {
-	if b := r.take(8); b != nil {
+	if b := r.readBytes(8); b != nil {
 		return binary.BigEndian.Uint64(b)
 	}
 	return 0
@@ -178,5 +178,5 @@ func (r *reader) text(bytesMax int) string {
 		r.b, r.err = nil, fmt.Errorf("cluster: a string of %d bytes exceeds the limit of %d", n, bytesMax)
 		return ""
 	}
-	return string(r.take(n))
+	return string(r.readBytes(n))
 }

@@ -113,7 +113,7 @@ func (c *Cluster) probeDuplicate(ctx context.Context, at netip.AddrPort) (heartb
 // respondToDuplicate sends a heartbeat with this node's uptime to a caller that has the same name.
 func (c *Cluster) respondToDuplicate(conn net.Conn) {
 	c.sendHeartbeat() // refreshes the stored heartbeat
-	_, err := conn.Write(appendFrame(nil, 0, kindHeartbeat, c.heartbeat()))
+	_, err := conn.Write(appendFrame(nil, 0, kindHeartbeat, c.buildHeartbeat()))
 	if err == nil { // wait until the caller has read it and closes
 		_, err = io.Copy(io.Discard, io.LimitReader(conn, 1<<10))
 	}
@@ -124,7 +124,7 @@ func (c *Cluster) respondToDuplicate(conn net.Conn) {
 // left.
 func (c *Cluster) takeOverName(ctx context.Context, at netip.AddrPort) error {
 	var others []string
-	for _, n := range c.gossiper.list.Load().Members() {
+	for _, n := range c.gossiper.memberlist.Load().Members() {
 		if address := nodeAddress(n); n.Name != c.cfg.Name && address != at {
 			others = append(others, address.String())
 		}
@@ -132,7 +132,7 @@ func (c *Cluster) takeOverName(ctx context.Context, at netip.AddrPort) error {
 	if len(others) == 0 {
 		return nil
 	}
-	conf := preset(c.cfg.Preset)
+	conf := memberlistPreset(c.cfg.Preset)
 	conf.Name, conf.Label, conf.Keyring = c.cfg.Name, c.cfg.Label, c.keyring
 	conf.Transport = &takeoverTransport{transport: c.transport, previousAddr: at, packets: make(chan *memberlist.Packet), streams: make(chan net.Conn)}
 	conf.AdvertiseAddr, conf.AdvertisePort = at.Addr().String(), int(at.Port())
@@ -160,7 +160,7 @@ func (c *Cluster) takeOverName(ctx context.Context, at netip.AddrPort) error {
 	if _, err := list.Join(others); err != nil {
 		return errors.New(flattenError(err))
 	}
-	if _, err := c.gossiper.list.Load().Join(others); err != nil { // rejoin with the real address
+	if _, err := c.gossiper.memberlist.Load().Join(others); err != nil { // rejoin with the real address
 		return errors.New(flattenError(err))
 	}
 	return nil

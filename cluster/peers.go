@@ -34,7 +34,7 @@ type peers struct {
 	mu           sync.Mutex
 	streams      map[string]*stream
 	dials        map[string]*dialState
-	running      sync.WaitGroup
+	goroutines   sync.WaitGroup
 	endedStreams atomic.Uint64 // streams that have ended
 }
 
@@ -55,7 +55,7 @@ func (d *dialState) peerMayBeUnaware(now time.Time) bool {
 }
 
 // unawarePeers returns the peers that may not know this node.
-func (c *Cluster) unawarePeers(now time.Time) map[string]bool {
+func (c *Cluster) peersUnawareOfSelf(now time.Time) map[string]bool {
 	c.peers.mu.Lock()
 	defer c.peers.mu.Unlock()
 	all := make(map[string]bool)
@@ -71,7 +71,7 @@ func (c *Cluster) unawarePeers(now time.Time) map[string]bool {
 func (c *Cluster) stream(node string) *stream {
 	c.peers.mu.Lock()
 	defer c.peers.mu.Unlock()
-	if s := c.peers.streams[node]; s != nil && s.up() {
+	if s := c.peers.streams[node]; s != nil && s.isEstablished() {
 		return s
 	}
 	return nil
@@ -83,7 +83,7 @@ func (c *Cluster) allStreams() []*stream {
 	defer c.peers.mu.Unlock()
 	all := make([]*stream, 0, len(c.peers.streams))
 	for _, s := range c.peers.streams {
-		if s.up() {
+		if s.isEstablished() {
 			all = append(all, s)
 		}
 	}
@@ -128,7 +128,7 @@ func (c *Cluster) dialPeers(ctx context.Context, now time.Time) {
 			continue
 		}
 		d.inFlight = true
-		c.peers.running.Go(func() { c.dial(ctx, t.name, t.to) })
+		c.peers.goroutines.Go(func() { c.dial(ctx, t.name, t.to) })
 	}
 }
 
@@ -159,7 +159,7 @@ func (c *Cluster) connect(ctx context.Context, name string, to netip.AddrPort) (
 		return nil, nil, err
 	}
 	guard := &deadlineConn{Conn: raw, stats: &c.stats}
-	conn := tls.Client(guard, c.credentials.config(protocol))
+	conn := tls.Client(guard, c.credentials.tlsConfig(protocol))
 	signer, err := c.handshake(ctx, conn, expectName(name))
 	if err != nil {
 		raw.Close()
@@ -200,7 +200,7 @@ func (c *Cluster) accept(ctx context.Context, raw *transportConn) {
 	limited, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
 	guard := &deadlineConn{Conn: raw, stats: &c.stats}
-	conn := tls.Server(guard, c.credentials.config(c.protocols.alpnNames()...))
+	conn := tls.Server(guard, c.credentials.tlsConfig(c.protocols.alpnNames()...))
 	var name string
 	signer, err := c.handshake(limited, conn, func(got string) error {
 		name = got
@@ -222,7 +222,7 @@ func (c *Cluster) accept(ctx context.Context, raw *transportConn) {
 	raw.releaseUnauthenticatedSlot() // the peer is authenticated
 	if conn.ConnectionState().NegotiatedProtocol != protocol {
 		guard.stats = new(Stats) // do not count its bytes as stream traffic
-		c.deliver(limited, conn, raw, name, signer)
+		c.deliverToListener(limited, conn, raw, name, signer)
 		return
 	}
 	defer raw.Close()
@@ -246,11 +246,11 @@ func (c *Cluster) serve(ctx context.Context, s *stream, guard *deadlineConn) {
 	_ = s.send(appendFrame(nil, 0, kindMemberHistory, c.encodeMemberHistory(time.Now(), true)))
 	_ = s.send(appendFrame(nil, 0, kindMembers, c.encodeMembers(time.Now()))) // cannot overflow: the queue is new
 	c.heartbeatMu.Lock()
-	s.sendHeartbeat(c.heartbeat())
+	s.sendHeartbeat(c.buildHeartbeat())
 	c.heartbeatMu.Unlock()
 	var writer sync.WaitGroup
-	writer.Go(s.write)
-	err := s.read(guard, func(f frame) error { return c.handleFrame(s, f) })
+	writer.Go(s.writeLoop)
+	err := s.readLoop(guard, func(f frame) error { return c.handleFrame(s, f) })
 	writer.Wait()
 	c.unregisterStream(s)
 	c.peers.endedStreams.Add(1)
@@ -347,7 +347,7 @@ func (c *Cluster) receiveHeartbeat(s *stream, h heartbeat) {
 }
 
 // dropUntrusted closes the streams of peers whose certificate derives from a removed secret.
-func (c *Cluster) dropUntrusted() {
+func (c *Cluster) closeUntrustedStreams() {
 	c.peers.mu.Lock()
 	defer c.peers.mu.Unlock()
 	for _, s := range c.peers.streams {

@@ -24,7 +24,7 @@ func TestTheLastHeartbeatHasTheCurrentPhase(t *testing.T) {
 			runtime.Gosched()
 			b.SetPhase(phase)
 			periodic.Wait()
-			if h, err := decodeHeartbeat(b.heartbeat()); err != nil || h.phase != phase {
+			if h, err := decodeHeartbeat(b.buildHeartbeat()); err != nil || h.phase != phase {
 				t.Fatalf("change %d: the heartbeat says %v, want %v (%v)", i, h.phase, phase, err)
 			}
 		}

@@ -94,7 +94,7 @@ func (c *Cluster) Dial(ctx context.Context, node, alpn string) (net.Conn, error)
 	if err != nil {
 		return nil, fmt.Errorf("cluster: connect to %s: %w", node, err)
 	}
-	conn := tls.Client(raw, c.credentials.config(alpn))
+	conn := tls.Client(raw, c.credentials.tlsConfig(alpn))
 	signer, err := c.handshake(ctx, conn, expectName(node))
 	if err != nil {
 		raw.Close()
@@ -142,7 +142,7 @@ func (p *protocols) track(conn *tls.Conn, raw *transportConn, node string, signe
 }
 
 // deliver hands an authenticated connection to the listener of its protocol, or closes it.
-func (c *Cluster) deliver(ctx context.Context, conn *tls.Conn, raw *transportConn, node string, signer *authority) {
+func (c *Cluster) deliverToListener(ctx context.Context, conn *tls.Conn, raw *transportConn, node string, signer *authority) {
 	c.protocols.mu.Lock()
 	l := c.protocols.listeners[conn.ConnectionState().NegotiatedProtocol]
 	c.protocols.mu.Unlock()
@@ -162,7 +162,7 @@ func (c *Cluster) deliver(ctx context.Context, conn *tls.Conn, raw *transportCon
 }
 
 // dropConns closes the Conns of nodes that are no longer live or trusted.
-func (c *Cluster) dropConns() {
+func (c *Cluster) closeDeadOrUntrustedConns() {
 	c.protocols.mu.Lock()
 	conns := slices.Collect(maps.Keys(c.protocols.conns))
 	c.protocols.mu.Unlock()

@@ -26,10 +26,10 @@ const (
 
 // discoveryState tracks a node's progress in discovering the cluster's members. Cluster.mu guards it.
 type discoveryState struct {
-	notBefore        time.Time // until then, wait for unknown nodes to find this one
-	firstHeartbeatAt time.Time // time of the first heartbeat from a peer
-	synced           bool      // a peer has sent its members and facts
-	noTargets        bool      // there is no address to join
+	waitUntil          time.Time // until then, wait for unknown nodes to find this one
+	firstHeartbeatAt   time.Time // time of the first heartbeat from a peer
+	gotMembersAndFacts bool      // a peer has sent its members and facts
+	noJoinTargets      bool      // there is no address to join
 }
 
 // Searching reports whether the list of members may be incomplete. That is so until a peer has sent its
@@ -39,8 +39,8 @@ func (c *Cluster) Searching() bool {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	s := &c.discovery
-	alone := s.noTargets && c.gossiper.aliveCount.Load() <= 1
-	return !s.synced && !alone || time.Now().Before(s.notBefore) || c.SizeLimitError() != nil
+	alone := s.noJoinTargets && c.gossiper.aliveCount.Load() <= 1
+	return !s.gotMembersAndFacts && !alone || time.Now().Before(s.waitUntil) || c.SizeLimitError() != nil
 }
 
 // recordHeartbeat records a heartbeat from a peer that has sent its members.
@@ -48,9 +48,9 @@ func (s *discoveryState) recordHeartbeat(now time.Time, uptime time.Duration, sa
 	if s.firstHeartbeatAt.IsZero() {
 		s.firstHeartbeatAt = now
 	}
-	s.synced = s.synced || sameFacts || now.Sub(s.firstHeartbeatAt) >= factsSyncTimeout
-	if found := now.Add(discoveryTimeout - uptime); found.Before(s.notBefore) {
-		s.notBefore = found
+	s.gotMembersAndFacts = s.gotMembersAndFacts || sameFacts || now.Sub(s.firstHeartbeatAt) >= factsSyncTimeout
+	if found := now.Add(discoveryTimeout - uptime); found.Before(s.waitUntil) {
+		s.waitUntil = found
 	}
 }
 
@@ -97,7 +97,7 @@ func (c *Cluster) joinSeedIfAbsent(ctx context.Context, seed string) bool {
 
 // halfConnectedMembers returns the members on which gossip and streams disagree.
 func (c *Cluster) halfConnectedMembers() (addresses []netip.AddrPort) {
-	unaware := c.unawarePeers(time.Now())
+	unaware := c.peersUnawareOfSelf(time.Now())
 	for _, m := range c.Members() {
 		if unaware[m.Name] || m.StreamUp && m.Status != Alive && m.Phase != leaving {
 			addresses = append(addresses, m.Address)

@@ -23,7 +23,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 	defer stop()
 	c.mu.Lock()
 	if len(c.members) == 0 {
-		c.discovery.notBefore = time.Now().Add(discoveryTimeout)
+		c.discovery.waitUntil = time.Now().Add(discoveryTimeout)
 	}
 	c.mu.Unlock()
 	c.transport.setTLSHandler(func(conn *transportConn) { c.accept(inner, conn) })
@@ -42,7 +42,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 	running.Go(func() { c.runHeartbeats(inner) })
 	running.Go(func() { c.runJoinLoop(inner) })
 	running.Go(func() { c.reconnect(ctx) })
-	running.Go(func() { c.maintain(inner) })
+	running.Go(func() { c.runMaintenance(inner) })
 
 	c.runAnnouncements(ctx) // blocks until ctx ends
 	var conflictErr error
@@ -52,9 +52,9 @@ func (c *Cluster) Run(ctx context.Context) error {
 		c.leave()
 	}
 	stop()
-	err := errors.Join(conflictErr, c.gossiper.list.Load().Shutdown())
+	err := errors.Join(conflictErr, c.gossiper.memberlist.Load().Shutdown())
 	running.Wait()
-	c.peers.running.Wait()
+	c.peers.goroutines.Wait()
 	if failed := c.writePeers(); failed != nil {
 		c.log.Warn("cannot save the list of nodes: the next start depends on the seeds", "err", failed)
 	}
@@ -64,10 +64,10 @@ func (c *Cluster) Run(ctx context.Context) error {
 // leave announces this node's departure.
 func (c *Cluster) leave() {
 	c.SetPhase(leaving) // memberlist's callbacks do not distinguish leaving from dying
-	if err := c.gossiper.list.Load().UpdateNode(leaveTimeout / 2); err != nil {
+	if err := c.gossiper.memberlist.Load().UpdateNode(leaveTimeout / 2); err != nil {
 		c.log.Debug("cannot announce that this node is leaving", "err", err)
 	}
-	if err := c.gossiper.list.Load().Leave(leaveTimeout); err != nil {
+	if err := c.gossiper.memberlist.Load().Leave(leaveTimeout); err != nil {
 		c.log.Debug("cannot announce that this node is leaving", "err", err)
 	}
 }
@@ -94,7 +94,7 @@ func (c *Cluster) runHeartbeats(ctx context.Context) {
 				c.stats.ReportsCut.Add(1)
 				r.Position = nil
 			}
-			c.report.Store(&r)
+			c.latestReport.Store(&r)
 		}
 		c.sendHeartbeat()
 		select {
@@ -112,7 +112,7 @@ func (c *Cluster) sendHeartbeat() {
 	self := c.Self()
 	now := time.Now()
 	h := heartbeat{bootCount: self.BootCount, phase: self.Phase, factsDigest: c.facts.currentDigest(), sentAt: now, uptime: max(now.Sub(c.startedAt), time.Millisecond)}
-	if r := c.report.Load(); r != nil {
+	if r := c.latestReport.Load(); r != nil {
 		h.report = *r
 	}
 	b := h.encode()
@@ -124,7 +124,7 @@ func (c *Cluster) sendHeartbeat() {
 	}
 }
 
-func (c *Cluster) heartbeat() []byte { return *c.lastHeartbeat.Load() }
+func (c *Cluster) buildHeartbeat() []byte { return *c.lastHeartbeat.Load() }
 
 // runAnnouncements gossips this node's metadata whenever it changes. memberlist does not support
 // concurrent calls to UpdateNode, so they are all made from one goroutine.
@@ -134,7 +134,7 @@ func (c *Cluster) runAnnouncements(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-c.metaChanged:
-			if err := c.gossiper.list.Load().UpdateNode(announceTimeout); err != nil {
+			if err := c.gossiper.memberlist.Load().UpdateNode(announceTimeout); err != nil {
 				c.log.Debug("cannot announce this node's metadata", "err", err)
 			}
 		}
@@ -142,7 +142,7 @@ func (c *Cluster) runAnnouncements(ctx context.Context) {
 }
 
 // maintain dials peers, logs events, resolves name conflicts and saves the peers file until ctx ends.
-func (c *Cluster) maintain(ctx context.Context) {
+func (c *Cluster) runMaintenance(ctx context.Context) {
 	tick := time.NewTicker(maintainInterval)
 	defer tick.Stop()
 	suspected := make(map[string]bool)
@@ -152,7 +152,7 @@ func (c *Cluster) maintain(ctx context.Context) {
 		now := time.Now()
 		c.dialPeers(ctx, now)
 		c.reportStreamStatus(suspected)
-		c.dropConns()
+		c.closeDeadOrUntrustedConns()
 		c.pruneDeparted(now)
 		c.mu.Lock()
 		due := c.membersChanged && now.Sub(saved) > peersSaveInterval
@@ -169,13 +169,13 @@ func (c *Cluster) maintain(ctx context.Context) {
 			return
 		case <-tick.C:
 			c.sendAbsentMembers(time.Now())
-		case n := <-c.events:
+		case n := <-c.logEvents:
 			c.log.Info(n.text, "node", n.node, "address", n.address)
 		case x := <-c.gossiper.conflicts:
 			if x.name != c.cfg.Name {
 				c.log.Warn("two nodes have the same name, or a node has moved: resolving the conflict", "node", x.name, "address", x.existingAddr, "other", x.otherAddr)
 			} else if resolving.CompareAndSwap(false, true) {
-				c.peers.running.Go(func() {
+				c.peers.goroutines.Go(func() {
 					defer resolving.Store(false)
 					if err := c.resolveNameConflict(ctx, x.otherAddr); err != nil {
 						c.cancel(err)
@@ -283,7 +283,7 @@ func (c *Cluster) queueNodeEvent(text string, n *memberlist.Node) {
 
 func (c *Cluster) queueEvent(text, name string, m *Member) {
 	select {
-	case c.events <- logEvent{text, name, m.Address}:
+	case c.logEvents <- logEvent{text, name, m.Address}:
 	default:
 	}
 }

@@ -89,8 +89,8 @@ func TestDepartedNodesArePruned(t *testing.T) {
 	for i := range 3 * knownNodesMax {
 		f.shouldSync(fmt.Sprint(i), 1, time.Now())
 	}
-	if len(f.peers) > knownNodesMax {
-		t.Errorf("comparing with %d peers", len(f.peers))
+	if len(f.syncStateByPeer) > knownNodesMax {
+		t.Errorf("comparing with %d peers", len(f.syncStateByPeer))
 	}
 }
 

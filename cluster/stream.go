@@ -41,7 +41,7 @@ type stream struct {
 
 	mu               sync.Mutex
 	queue            [][]byte
-	bytes            int
+	queuedBytes      int
 	closed           bool
 	wake             chan struct{}
 	done             chan struct{} // closed when the stream closes
@@ -94,12 +94,12 @@ func (s *stream) send(frame []byte) error {
 	if s.closed {
 		return ErrNoStream
 	}
-	if s.bytes+len(frame) > queueBytesMax || len(s.queue) >= queueFramesMax {
+	if s.queuedBytes+len(frame) > queueBytesMax || len(s.queue) >= queueFramesMax {
 		s.stats.FramesDropped.Add(1)
 		return ErrQueueFull
 	}
 	s.queue = append(s.queue, frame)
-	s.bytes += len(frame)
+	s.queuedBytes += len(frame)
 	s.wakeUp()
 	return nil
 }
@@ -126,14 +126,14 @@ func (s *stream) close() {
 	}
 	s.closed = true
 	s.stats.FramesDropped.Add(uint64(len(s.queue)))
-	s.queue, s.bytes = nil, 0
+	s.queue, s.queuedBytes = nil, 0
 	close(s.done)
 	s.mu.Unlock()
 	s.conn.NetConn().Close() // not tls.Conn.Close, which may block on a write
 }
 
 // up reports whether a frame has been received since the handshake.
-func (s *stream) up() bool {
+func (s *stream) isEstablished() bool {
 	select {
 	case <-s.established:
 		return true
@@ -143,7 +143,7 @@ func (s *stream) up() bool {
 }
 
 // next dequeues as many frames as fit into the write buffer, and at least one if there is any.
-func (s *stream) next() [][]byte {
+func (s *stream) dequeueFrames() [][]byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n, size := 0, 0
@@ -153,7 +153,7 @@ func (s *stream) next() [][]byte {
 	}
 	taken := s.queue[:n:n]
 	s.queue = s.queue[n:]
-	s.bytes -= size
+	s.queuedBytes -= size
 	if len(s.queue) == 0 {
 		s.queue = nil // release the backing array
 	}
@@ -162,7 +162,7 @@ func (s *stream) next() [][]byte {
 
 // write runs the writer. It sends only heartbeats until the peer's first frame shows that the peer has
 // accepted the stream.
-func (s *stream) write() {
+func (s *stream) writeLoop() {
 	defer s.close()
 	w := bufio.NewWriterSize(s.conn, writeBufferBytes)
 	established := s.established
@@ -175,9 +175,9 @@ func (s *stream) write() {
 			frames++
 		}
 		var taken [][]byte
-		if s.up() {
+		if s.isEstablished() {
 			established = nil
-			taken = s.next()
+			taken = s.dequeueFrames()
 		}
 		for _, f := range taken {
 			w.Write(f) // errors are sticky; Flush reports them
@@ -201,7 +201,7 @@ func (s *stream) write() {
 }
 
 // read passes frames to handle until the stream ends, and returns the cause.
-func (s *stream) read(guard *deadlineConn, handle func(frame) error) error {
+func (s *stream) readLoop(guard *deadlineConn, handle func(frame) error) error {
 	defer s.close()
 	r := bufio.NewReaderSize(s.conn, 16<<10)
 	for {

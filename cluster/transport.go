@@ -96,13 +96,13 @@ func addressOf(a net.Addr) netip.AddrPort {
 
 // transport implements memberlist.Transport, and accepts TLS connections from peers.
 type transport struct {
-	network   network
-	listener  net.Listener
-	packet    net.PacketConn
-	local     netip.Addr // the listen IP; unspecified for all interfaces
-	advertise netip.AddrPort
-	stats     *Stats
-	acceptTLS func(*transportConn) // handles a connection that begins with a TLS handshake
+	network        network
+	listener       net.Listener
+	packetConn     net.PacketConn
+	local          netip.Addr // the listen IP; unspecified for all interfaces
+	advertisedAddr netip.AddrPort
+	stats          *Stats
+	acceptTLS      func(*transportConn) // handles a connection that begins with a TLS handshake
 
 	packets              chan *memberlist.Packet
 	streams              chan net.Conn
@@ -123,7 +123,7 @@ func newTransport(n network, listen string, stats *Stats) (*transport, error) {
 	}
 	ctx, end := context.WithCancel(context.Background())
 	return &transport{
-		ctx: ctx, cancel: end, network: n, listener: l, packet: p, local: addressOf(l.Addr()).Addr(), stats: stats,
+		ctx: ctx, cancel: end, network: n, listener: l, packetConn: p, local: addressOf(l.Addr()).Addr(), stats: stats,
 		packets: make(chan *memberlist.Packet, packetQueueSize),
 		streams: make(chan net.Conn),
 		conns:   make(map[*transportConn]struct{}),
@@ -132,7 +132,7 @@ func newTransport(n network, listen string, stats *Stats) (*transport, error) {
 
 // FinalAdvertiseAddr implements memberlist.Transport.
 func (d *transport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
-	return d.advertise.Addr().AsSlice(), int(d.advertise.Port()), nil
+	return d.advertisedAddr.Addr().AsSlice(), int(d.advertisedAddr.Port()), nil
 }
 
 // PacketCh implements memberlist.Transport.
@@ -153,7 +153,7 @@ func (d *transport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, e
 		return time.Time{}, err
 	}
 	d.stats.PacketsSent.Add(1)
-	_, err = d.packet.WriteTo(b, net.UDPAddrFromAddrPort(to))
+	_, err = d.packetConn.WriteTo(b, net.UDPAddrFromAddrPort(to))
 	return time.Now(), err
 }
 
@@ -189,7 +189,7 @@ func (d *transport) Shutdown() error {
 		return nil
 	}
 	d.cancel()
-	err := errors.Join(d.listener.Close(), d.packet.Close())
+	err := errors.Join(d.listener.Close(), d.packetConn.Close())
 	for _, c := range open { // outside the lock, because Close takes it
 		if !d.handedOver.Load() || !c.usedForCalls.Load() {
 			c.Close()
@@ -243,7 +243,7 @@ func (d *transport) shouldStop(err error) bool {
 func (d *transport) readPackets() {
 	buf := make([]byte, packetBytesMax)
 	for {
-		n, from, err := d.packet.ReadFrom(buf)
+		n, from, err := d.packetConn.ReadFrom(buf)
 		if err != nil {
 			if d.shouldStop(err) {
 				return
@@ -283,7 +283,7 @@ func (d *transport) dispatch(c net.Conn) {
 		d.acceptTLS(tracked)
 		return
 	}
-	tracked.limit = gossipStreamBytes
+	tracked.readLimit = gossipStreamBytes
 	tracked.SetDeadline(time.Now().Add(gossipConnTimeout))
 	select {
 	case d.streams <- tracked:
@@ -310,7 +310,7 @@ type transportConn struct {
 	net.Conn
 	transport                  *transport
 	peekedByte                 []byte
-	limit                      int64 // maximum bytes to read; 0 for no limit
+	readLimit                  int64 // maximum bytes to read; 0 for no limit
 	bytesRead                  int64
 	usedForCalls               atomic.Bool // it belongs to a Conn
 	releaseUnauthenticatedSlot func()      // frees its unidentified slot; called on authentication or Close
@@ -323,8 +323,8 @@ func (c *transportConn) Read(b []byte) (int, error) {
 		c.peekedByte = c.peekedByte[n:]
 		return n, nil
 	}
-	if c.limit > 0 && c.bytesRead > c.limit {
-		return 0, fmt.Errorf("cluster: a gossip connection exceeded %d bytes", c.limit)
+	if c.readLimit > 0 && c.bytesRead > c.readLimit {
+		return 0, fmt.Errorf("cluster: a gossip connection exceeded %d bytes", c.readLimit)
 	}
 	n, err := c.Conn.Read(b)
 	c.bytesRead += int64(n)

@@ -136,7 +136,7 @@ func (t *credentials) certificate() (*tls.Certificate, error) {
 	der, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{
 		SerialNumber: serial,
 		Subject:      pkix.Name{CommonName: t.name},
-		URIs:         []*url.URL{identity(t.label, t.name)},
+		URIs:         []*url.URL{nodeURI(t.label, t.name)},
 		NotBefore:    now.Add(-certificateBackdate),
 		NotAfter:     now.Add(certificateValidity),
 		KeyUsage:     x509.KeyUsageDigitalSignature,
@@ -150,13 +150,13 @@ func (t *credentials) certificate() (*tls.Certificate, error) {
 }
 
 // identity returns the URI that identifies a node in its certificate.
-func identity(label, name string) *url.URL {
+func nodeURI(label, name string) *url.URL {
 	return &url.URL{Scheme: certificateScheme, Host: label, Path: "/" + name}
 }
 
 // config returns the TLS configuration for one connection. verify replaces the standard certificate
 // check, because certificates carry node names and not DNS names.
-func (t *credentials) config(protocols ...string) *tls.Config {
+func (t *credentials) tlsConfig(protocols ...string) *tls.Config {
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
 		NextProtos:             protocols,
@@ -196,7 +196,7 @@ func (t *credentials) verify(s tls.ConnectionState) (name string, signer *author
 		return "", nil, errors.New("cluster: the peer's certificate has no node name")
 	}
 	name = strings.TrimPrefix(leaf.URIs[0].Path, "/")
-	if !isName(name, nameBytesMax) || leaf.URIs[0].String() != identity(t.label, name).String() {
+	if !isName(name, nameBytesMax) || leaf.URIs[0].String() != nodeURI(t.label, name).String() {
 		return "", nil, fmt.Errorf("cluster: the peer %s is not in the cluster %s", leaf.URIs[0], t.label)
 	}
 	return name, signer, nil

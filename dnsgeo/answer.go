@@ -32,7 +32,7 @@ type resolution struct {
 	zone            *zone
 	owner           *owner        // where the lookup ended: the "*" name for a wildcard, nil for NXDOMAIN
 	name            string        // the last name looked up, after following CNAMEs
-	wildcard        bool          // part of the answer came from a wildcard
+	usedWildcard    bool          // part of the answer came from a wildcard
 	nodeChoice      nodeChoice    // the nodes chosen for a dynamic name
 	isDynamic       bool          // choice is set
 	locationScope   locationScope // the queries to which location applies
@@ -68,8 +68,8 @@ func (s *snapshot) answer(q *query) (*dns.Msg, resolution) {
 	case kindNoData:
 		m.Ns = append(m.Ns, res.zone.negativeSOA)
 	}
-	if res.zone.signer != nil && q.edns.do {
-		if (res.kind == kindNXDomain || res.wildcard) && !s.zones.guard.maySign(q) {
+	if res.zone.signer != nil && q.edns.dnssecOK {
+		if (res.kind == kindNXDomain || res.usedWildcard) && !s.zones.spoofGuard.maySign(q) {
 			m.Answer, m.Ns, m.Extra = nil, nil, nil
 			m.Authoritative, m.Truncated = true, true
 			return s.withOPT(q, m, dns.RcodeSuccess, 0), res
@@ -90,7 +90,7 @@ func (s *snapshot) resolve(q *query, m *dns.Msg, res *resolution) {
 		o, wildcard := res.zone.lookup(res.name, q.qtype)
 		o, wildcard = s.applyTXTOverlay(res.name, o, wildcard)
 		res.owner = o
-		res.wildcard = res.wildcard || wildcard
+		res.usedWildcard = res.usedWildcard || wildcard
 		switch {
 		case o == nil:
 			res.kind = kindNXDomain

@@ -49,7 +49,7 @@ type batchConn struct {
 	// Arguments and results of receive and send, which run as callbacks of raw.
 	batchLen, nextOut, queuedAnswers int
 	err                              error
-	blocking                         bool // receive waits if no datagram is ready
+	waitForDatagram                  bool // receive waits if no datagram is ready
 	receive, send                    func(fd uintptr) bool
 }
 
@@ -131,7 +131,7 @@ func (d *batchConn) initBuffers() error {
 	}
 	d.receive = func(fd uintptr) bool {
 		d.mmsg(unix.SYS_RECVMMSG, fd, &d.inHdr[0], batchSize)
-		return d.err != unix.EAGAIN || !d.blocking
+		return d.err != unix.EAGAIN || !d.waitForDatagram
 	}
 	d.send = func(fd uintptr) bool {
 		d.mmsg(unix.SYS_SENDMMSG, fd, &d.outHdr[d.nextOut], d.queuedAnswers-d.nextOut)
@@ -156,13 +156,13 @@ func (d *batchConn) mmsg(trap, fd uintptr, hdrs *mmsghdr, n int) {
 
 // read waits for a batch of datagrams and returns their number.
 func (d *batchConn) read() (int, error) {
-	d.blocking = true
+	d.waitForDatagram = true
 	return d.readBatch()
 }
 
 // poll is like read, but returns 0 instead of waiting.
 func (d *batchConn) poll() (int, error) {
-	d.blocking = false
+	d.waitForDatagram = false
 	n, err := d.readBatch()
 	if err == error(unix.EAGAIN) {
 		return 0, nil

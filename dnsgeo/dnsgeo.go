@@ -39,12 +39,12 @@ type Responder struct {
 	shedders  map[string]*shedder
 	coldSince map[string]time.Time // when each cold node was first seen cold
 
-	sockets    sockets
-	conns      connLimiter
-	logCounter atomic.Uint64
-	logQueue   chan queryLogEntry
-	signatures *signatureCache // survives reloads
-	txtRecords []TXTRecord     // sorted by name and value; replaced, never modified
+	sockets     sockets
+	connLimiter connLimiter
+	logCounter  atomic.Uint64
+	logQueue    chan queryLogEntry
+	signatures  *signatureCache // survives reloads
+	txtRecords  []TXTRecord     // sorted by name and value; replaced, never modified
 }
 
 // snapshot holds all the state that an answer depends on. zones is replaced when the configuration or
@@ -116,7 +116,7 @@ func (r *Responder) Apply(cfg Config) error {
 }
 
 // refresh polls the nodes, and installs a new fleet if they have changed.
-func (r *Responder) refresh(now time.Time) {
+func (r *Responder) refreshFleet(now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s := r.snap.Load()

@@ -201,7 +201,7 @@ func newSignatureCache() *signatureCache {
 	return &signatureCache{createdCount: new(atomic.Uint64), stableSignatures: rotatingMap{limit: stableSignaturesMax / 2}, transientSignatures: rotatingMap{limit: transientSignaturesMax / 2}}
 }
 
-func (c *signatureCache) partition(transient bool) *rotatingMap {
+func (c *signatureCache) mapFor(transient bool) *rotatingMap {
 	if transient {
 		return &c.transientSignatures
 	}
@@ -211,7 +211,7 @@ func (c *signatureCache) partition(transient bool) *rotatingMap {
 // get returns the cached signature, or nil if there is none or it is due for renewal.
 func (c *signatureCache) get(id signatureKey, transient bool, now time.Time) *dns.RRSIG {
 	c.mu.RLock()
-	g := c.partition(transient)
+	g := c.mapFor(transient)
 	found, inCurrent := g.current[id]
 	if !inCurrent {
 		found = g.previous[id]
@@ -229,7 +229,7 @@ func (c *signatureCache) get(id signatureKey, transient bool, now time.Time) *dn
 func (c *signatureCache) put(id signatureKey, transient bool, s cachedSignature) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	g := c.partition(transient)
+	g := c.mapFor(transient)
 	if len(g.current) >= g.limit {
 		g.previous, g.current = g.current, nil
 	}

@@ -41,7 +41,7 @@ func (z *zone) addDNSSEC(q *query, m *dns.Msg, res *resolution, rcode int) (int,
 	switch res.kind {
 	case kindNXDomain:
 		m.Ns = append(m.Ns, newNSEC(res.name, nil, z.negativeSOA.Hdr.Ttl))
-		if !q.edns.co { // without the CO flag, NXDOMAIN becomes NODATA (RFC 9824 3.2, 5)
+		if !q.edns.compactAnswersOK { // without the CO flag, NXDOMAIN becomes NODATA (RFC 9824 3.2, 5)
 			rcode = dns.RcodeSuccess
 		}
 	case kindNoData:

@@ -137,23 +137,23 @@ func networkKey(client netip.Prefix) uint64 {
 
 // answerTemplate is a packed answer without the parts that vary by query.
 type answerTemplate struct {
-	bytes   []byte // with ID 0, RD and CD clear, the name in lower case, OPT without options
-	flags   uint8  // simpleQuery.flags of the query
-	class   rateClass
-	zone    uint32
-	expires int64 // when its signatures need renewal, in Unix nanoseconds; 0 for never
+	bytes     []byte // with ID 0, RD and CD clear, the name in lower case, OPT without options
+	flags     uint8  // simpleQuery.flags of the query
+	rateClass rateClass
+	zoneID    uint32
+	expires   int64 // when its signatures need renewal, in Unix nanoseconds; 0 for never
 }
 
 // fastSlot caches the answer to a question, for one client network or for all.
 type fastSlot struct {
-	hash             uint64
+	questionHash     uint64
 	key              uint64 // a networkKey or choiceKey; 0 for all networks
 	resolverNetwork  uint64 // if not 0, the slot is valid only for this resolver network
 	epoch            uint64 // fastPath.epoch when the slot was filled
 	template         *answerTemplate
-	dynamic          *dynamicName // set if the answer depends on the client
+	dynamicName      *dynamicName // set if the answer depends on the client
 	usesClientSubnet bool         // the zone uses the client subnet option
-	scope            uint8
+	subnetScopeBits  uint8
 	labels           *statLabels
 }
 
@@ -168,7 +168,7 @@ type fastPath struct {
 	templates         map[string]*answerTemplate
 	labels            map[statLabels]*statLabels
 	wildcardsSeen     [1 << 12]uint64 // hashes of recent questions that matched a wildcard
-	name              [nameBytesMax + 5]byte
+	lowercaseName     [nameBytesMax + 5]byte
 	query             simpleQuery
 	cookie            [cookieBytes]byte
 }
@@ -199,7 +199,7 @@ func (f *fastPath) respondSlow(out, raw []byte, from netip.AddrPort, now time.Ti
 	if f.snap != s {
 		f.reset(s)
 	}
-	if s.zones.guard.cookieRequired || !p.parse(raw) {
+	if s.zones.spoofGuard.cookieRequired || !p.parse(raw) {
 		return f.r.respondAt(out, raw, from, udp, now, nil)
 	}
 	return f.r.respondAt(out, raw, from, udp, now, f.cacheCallback(f.hashQuestion(p), len(out)))
@@ -212,12 +212,12 @@ func (f *fastPath) fromCache(out, raw []byte, from netip.AddrPort, now time.Time
 		f.reset(s)
 	}
 	p := &f.query
-	if s.zones.guard.cookieRequired || !p.parse(raw) {
+	if s.zones.spoofGuard.cookieRequired || !p.parse(raw) {
 		return out, false
 	}
 	resolver, hash := from.Addr(), f.hashQuestion(p)
 	slot := f.find(f.slots, hash, 0, p)
-	if slot != nil && slot.dynamic != nil {
+	if slot != nil && slot.dynamicName != nil {
 		source := netip.PrefixFrom(resolver, resolver.BitLen())
 		clientNet := source
 		if prefix, ok := p.subnet.prefix(); ok && slot.usesClientSubnet {
@@ -243,10 +243,10 @@ func (f *fastPath) hashQuestion(p *simpleQuery) uint64 {
 		if c >= 'A' && c <= 'Z' {
 			c += 'a' - 'A'
 		}
-		f.name[i] = c
+		f.lowercaseName[i] = c
 	}
-	f.name[n], f.name[n+1], f.name[n+2] = byte(p.qtype>>8), byte(p.qtype), p.flags
-	return xxh3.HashSeed(f.name[:n+3], f.seed)
+	f.lowercaseName[n], f.lowercaseName[n+1], f.lowercaseName[n+2] = byte(p.qtype>>8), byte(p.qtype), p.flags
+	return xxh3.HashSeed(f.lowercaseName[:n+3], f.seed)
 }
 
 func slotHash(hash, key uint64) uint64 {
@@ -258,7 +258,7 @@ func (f *fastPath) find(slots []fastSlot, hash, key uint64, p *simpleQuery) *fas
 	at := slotHash(hash, key) & uint64(len(slots)-1) &^ 1
 	for i := range uint64(2) {
 		s := &slots[at+i]
-		if s.epoch == f.epoch && s.hash == hash && s.key == key && s.template.matches(f.name[:p.nameEnd-headerBytes], p) {
+		if s.epoch == f.epoch && s.questionHash == hash && s.key == key && s.template.matches(f.lowercaseName[:p.nameEnd-headerBytes], p) {
 			return s
 		}
 	}
@@ -269,13 +269,13 @@ func (f *fastPath) find(slots []fastSlot, hash, key uint64, p *simpleQuery) *fas
 func (f *fastPath) put(slots []fastSlot, hash, key uint64) *fastSlot {
 	at := slotHash(hash, key) & uint64(len(slots)-1) &^ 1
 	s := &slots[at]
-	if s.epoch == f.epoch && !(s.hash == hash && s.key == key) {
+	if s.epoch == f.epoch && !(s.questionHash == hash && s.key == key) {
 		s = &slots[at+1]
-		if s.epoch == f.epoch && !(s.hash == hash && s.key == key) {
+		if s.epoch == f.epoch && !(s.questionHash == hash && s.key == key) {
 			slots[at], slots[at+1] = slots[at+1], slots[at] // evict the older entry
 		}
 	}
-	*s = fastSlot{hash: hash, key: key, epoch: f.epoch}
+	*s = fastSlot{questionHash: hash, key: key, epoch: f.epoch}
 	return s
 }
 
@@ -290,14 +290,14 @@ func (t *answerTemplate) matches(name []byte, p *simpleQuery) bool {
 // template for those nodes, or nil if there is no such template yet.
 func (f *fastPath) pickForNetwork(steered *fastSlot, hash uint64, client netip.Prefix, resolver netip.Addr, p *simpleQuery) *fastSlot {
 	location, e := f.snap.locateClient(client, resolver)
-	c := pickNodes(&location, client, f.snap.fleet, steered.dynamic, familiesOf(p.qtype), nil)
+	c := pickNodes(&location, client, f.snap.fleet, steered.dynamicName, familiesOf(p.qtype), nil)
 	slot := f.find(f.slotsByNodeChoice, hash, f.choiceKey(&c), p)
 	if slot == nil {
 		return nil
 	}
 	filled := *slot
-	filled.scope = max(e.bits, c.hashedPrefixBits)
-	filled.key, filled.resolverNetwork = networkKey(client), e.resolver
+	filled.subnetScopeBits = max(e.prefixBits, c.hashedPrefixBits)
+	filled.key, filled.resolverNetwork = networkKey(client), e.resolverNetwork
 	filled.labels = f.internLabels(slot.labels.withCountry(&location))
 	if !e.cacheable {
 		*slot = filled // valid for this query only
@@ -331,7 +331,7 @@ func keyDeterminesLocation(client netip.Prefix, bits uint8) bool {
 // appendAnswer appends the slot's template to out, patched for the current query, unless the rate limit
 // drops it. It returns false if the query needs the slow path.
 func (f *fastPath) appendAnswer(out []byte, slot *fastSlot, from netip.Addr, now time.Time) ([]byte, bool) {
-	p, t, g := &f.query, slot.template, f.snap.zones.guard
+	p, t, g := &f.query, slot.template, f.snap.zones.spoofGuard
 	status := g.verifyCookie(p.cookie, from, now)
 	if status == cookieMalformed || f.r.nextIsLogged(f.snap) {
 		return out, false
@@ -348,7 +348,7 @@ func (f *fastPath) appendAnswer(out []byte, slot *fastSlot, from netip.Addr, now
 	}
 	verdict := limitSend
 	if !status.verified() {
-		verdict = g.limiter.check(from, t.class, t.zone, now)
+		verdict = g.limiter.check(from, t.rateClass, t.zoneID, now)
 	}
 	switch verdict {
 	case limitDrop:
@@ -370,7 +370,7 @@ func (f *fastPath) appendAnswer(out []byte, slot *fastSlot, from netip.Addr, now
 	}
 	binary.BigEndian.PutUint16(m[len(m)-2:], uint16(options))
 	if p.subnetOption != nil {
-		scope := slot.scope
+		scope := slot.subnetScopeBits
 		if _, hasSubnet := p.subnet.prefix(); !hasSubnet || !slot.usesClientSubnet {
 			scope = 0
 		}
@@ -404,7 +404,7 @@ func (t *answerTemplate) appendTruncated(out []byte, questionEnd int) []byte {
 func (f *fastPath) cacheCallback(hash uint64, base int) func(*snapshot, *query, *dns.Msg, *resolution, []byte) {
 	return func(s *snapshot, q *query, m *dns.Msg, res *resolution, out []byte) {
 		if s != f.snap || m.Truncated || res.extraDropped || res.zone == nil || m.Rcode != dns.RcodeSuccess ||
-			res.kind == kindRefused || res.kind == kindNXDomain || res.wildcard && !f.seenRecently(hash) {
+			res.kind == kindRefused || res.kind == kindNXDomain || res.usedWildcard && !f.seenRecently(hash) {
 			return
 		}
 		t := f.internTemplate(q, m, res, out[base:])
@@ -420,7 +420,7 @@ func (f *fastPath) cacheCallback(hash uint64, base int) func(*snapshot, *query, 
 		// The slot without a network only marks the answer as dependent on the client. Its template
 		// serves only to match the question.
 		slot := f.put(f.slots, hash, 0)
-		slot.template, slot.dynamic, slot.usesClientSubnet, slot.labels = t, res.owner.dynamic, res.zone.useSubnet, labels
+		slot.template, slot.dynamicName, slot.usesClientSubnet, slot.labels = t, res.owner.dynamic, res.zone.useSubnet, labels
 		slot = f.put(f.slotsByNodeChoice, hash, f.choiceKey(&res.nodeChoice))
 		slot.template, slot.usesClientSubnet, slot.labels = t, res.zone.useSubnet, labels
 		client, _ := q.clientNetwork(res.zone)
@@ -429,7 +429,7 @@ func (f *fastPath) cacheCallback(hash uint64, base int) func(*snapshot, *query, 
 		}
 		slot = f.put(f.slots, hash, networkKey(client))
 		slot.template, slot.usesClientSubnet, slot.labels = t, res.zone.useSubnet, labels
-		slot.scope, slot.resolverNetwork = max(res.locationScope.bits, res.nodeChoice.hashedPrefixBits), res.locationScope.resolver
+		slot.subnetScopeBits, slot.resolverNetwork = max(res.locationScope.prefixBits, res.nodeChoice.hashedPrefixBits), res.locationScope.resolverNetwork
 	}
 }
 
@@ -451,7 +451,7 @@ func (f *fastPath) internTemplate(q *query, m *dns.Msg, res *resolution, answer 
 		if p.subnetOption != nil {
 			options += len(p.subnetOption)
 		}
-		if p.cookie != nil && f.snap.zones.guard.cookies != nil {
+		if p.cookie != nil && f.snap.zones.spoofGuard.cookies != nil {
 			options += 4 + cookieBytes
 		}
 		// OPT is the last record.
@@ -466,12 +466,12 @@ func (f *fastPath) internTemplate(q *query, m *dns.Msg, res *resolution, answer 
 	bytes[0], bytes[1] = 0, 0
 	bytes[2] &^= 1
 	bytes[3] &^= 0x10
-	copy(bytes[headerBytes:], f.name[:p.nameEnd-headerBytes])
+	copy(bytes[headerBytes:], f.lowercaseName[:p.nameEnd-headerBytes])
 	// Share one template among equal answers.
 	if t := f.templates[string(bytes)]; t != nil && t.flags == p.flags && (t.expires == 0 || q.now.UnixNano() < t.expires) {
 		return t
 	}
-	t := &answerTemplate{bytes: bytes, flags: p.flags, class: rateClassOf(m, res), zone: res.zoneID()}
+	t := &answerTemplate{bytes: bytes, flags: p.flags, rateClass: rateClassOf(m, res), zoneID: res.zoneID()}
 	for _, section := range [][]dns.RR{m.Answer, m.Ns} {
 		for _, rr := range section {
 			if sig, ok := rr.(*dns.RRSIG); ok && res.zone.signer != nil {

@@ -268,7 +268,7 @@ func TestFastPathSeesNodeChanges(t *testing.T) {
 		}
 	}
 	(*nodes)[0].Excluded = ExcludedDead
-	r.refresh(time.Now())
+	r.refreshFleet(time.Now())
 	for range 3 {
 		if n := addresses(); n != 1 {
 			t.Fatalf("%d addresses after one died", n)

@@ -40,7 +40,7 @@ func (f family) String() string { return [numFamilies]string{"IPv4", "IPv6"}[f] 
 // fleetNode is a Node with the values that the fleet derives from it.
 type fleetNode struct {
 	*Node
-	site            int    // index in fleet.sites
+	siteIndex       int    // index in fleet.sites
 	exclusionReason string // why the node is excluded from answers; "" if it is eligible
 	hash            uint64 // hash of Name
 	addresses       [numFamilies][]netip.Addr
@@ -85,14 +85,14 @@ func newFleet(z *zones, nodes []Node, prev *fleet) *fleet {
 		}
 		// At least 1, so that a node can be chosen even if all shed 100%.
 		m.effectiveWeight = max(1, cmp.Or(n.Weight, 100)*(100-min(max(n.Shed, 0), 100)))
-		m.site = f.ensureSite(n)
+		m.siteIndex = f.ensureSite(n)
 		f.nodes = append(f.nodes, m)
 	}
 	for i := range f.nodes {
 		m := &f.nodes[i]
 		for family := range numFamilies {
 			if len(m.addresses[family]) > 0 {
-				f.sites[m.site].byFamily[family].add(i, m)
+				f.sites[m.siteIndex].byFamily[family].add(i, m)
 			}
 		}
 	}
@@ -163,7 +163,7 @@ func (f *fleet) recordLastHealthy(z *zones, prev *fleet) {
 		var healthy [numFamilies][]string
 		for family := range numFamilies {
 			for i := range f.nodes {
-				if m := &f.nodes[i]; m.exclusionReason == "" && len(m.addresses[family]) > 0 && d.usesSite(f.sites[m.site].name) {
+				if m := &f.nodes[i]; m.exclusionReason == "" && len(m.addresses[family]) > 0 && d.usesSite(f.sites[m.siteIndex].name) {
 					healthy[family] = append(healthy[family], m.Name)
 				}
 			}

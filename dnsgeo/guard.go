@@ -168,17 +168,17 @@ func (r *Responder) carryOverState(z, prev *zones, randomSecret bool) {
 		}
 	}
 	// A reload must not invalidate issued cookies or reset unchanged rate limits.
-	if prev != nil && randomSecret && z.guard.cookies != nil && prev.guard.cookies != nil {
-		z.guard.cookies = prev.guard.cookies
+	if prev != nil && randomSecret && z.spoofGuard.cookies != nil && prev.spoofGuard.cookies != nil {
+		z.spoofGuard.cookies = prev.spoofGuard.cookies
 	}
-	if prev != nil && z.guard.limiter.sameSettings(prev.guard.limiter) {
-		z.guard.limiter = prev.guard.limiter
-	} else if z.guard.limiter != nil {
-		z.guard.limiter.stats = &r.stats.Limits
+	if prev != nil && z.spoofGuard.limiter.sameSettings(prev.spoofGuard.limiter) {
+		z.spoofGuard.limiter = prev.spoofGuard.limiter
+	} else if z.spoofGuard.limiter != nil {
+		z.spoofGuard.limiter.stats = &r.stats.Limits
 	}
 }
 
 func (r *limiter) sameSettings(other *limiter) bool {
-	return r != nil && other != nil && r.signInterval == other.signInterval && len(r.slots) == len(other.slots) && r.interval == other.interval &&
-		r.slip == other.slip && fmt.Sprint(r.exempt) == fmt.Sprint(other.exempt)
+	return r != nil && other != nil && r.signInterval == other.signInterval && len(r.slots) == len(other.slots) && r.nanosPerResponse == other.nanosPerResponse &&
+		r.slipInterval == other.slipInterval && fmt.Sprint(r.exemptNetworks) == fmt.Sprint(other.exemptNetworks)
 }

@@ -121,16 +121,16 @@ const (
 // passed, the entry is free, so no cleanup is needed. Goroutines that race for an entry can at worst
 // lose a count.
 type limiter struct {
-	slots          []limitSlot // in buckets of limitSlotsPerBucket slots
-	mask           uint64
-	seed           [2]uint64 // random, so that attackers cannot force collisions
-	interval       [numRateClasses]int64
-	signInterval   int64 // nanoseconds per signature for nonexistent names and wildcard matches
-	signBudget     limitSlot
-	slip           uint32
-	exempt         []netip.Prefix
-	overLimitCount atomic.Uint32
-	stats          *LimitStats
+	slots            []limitSlot // in buckets of limitSlotsPerBucket slots
+	mask             uint64
+	seed             [2]uint64 // random, so that attackers cannot force collisions
+	nanosPerResponse [numRateClasses]int64
+	signInterval     int64 // nanoseconds per signature for nonexistent names and wildcard matches
+	signBudget       limitSlot
+	slipInterval     uint32
+	exemptNetworks   []netip.Prefix
+	overLimitCount   atomic.Uint32
+	stats            *LimitStats
 }
 
 type limitSlot struct{ tag, creditRestoredAt atomic.Uint64 }
@@ -155,15 +155,15 @@ func newLimiter(l ResponseLimits, stats *LimitStats) *limiter {
 	}
 	r := &limiter{
 		slots: make([]limitSlot, slots), mask: uint64(slots/limitSlotsPerBucket - 1),
-		slip: uint32(l.Slip), stats: stats, signInterval: int64(time.Second) / int64(l.Proofs),
+		slipInterval: uint32(l.Slip), stats: stats, signInterval: int64(time.Second) / int64(l.Proofs),
 	}
 	for _, text := range l.Exempt {
 		if p, err := geo.ParseNetwork(text); err == nil { // already validated
-			r.exempt = append(r.exempt, p)
+			r.exemptNetworks = append(r.exemptNetworks, p)
 		}
 	}
 	for class, rate := range map[rateClass]int{rateAnswer: l.Answers, rateNegative: l.Empty, rateError: l.Errors} {
-		r.interval[class] = int64(time.Second) / int64(rate)
+		r.nanosPerResponse[class] = int64(time.Second) / int64(rate)
 	}
 	var seed [16]byte
 	_, _ = rand.Read(seed[:]) // never fails
@@ -202,19 +202,19 @@ func (r *limiter) check(to netip.Addr, class rateClass, zone uint32, now time.Ti
 	if r == nil {
 		return limitSend
 	}
-	if len(r.exempt) > 0 {
+	if len(r.exemptNetworks) > 0 {
 		to = to.Unmap()
-		for _, p := range r.exempt {
+		for _, p := range r.exemptNetworks {
 			if p.Contains(to) {
 				return limitSend
 			}
 		}
 	}
 	h := r.hash(to, class, zone)
-	if r.allow(h, r.interval[class], now.UnixNano()) {
+	if r.allow(h, r.nanosPerResponse[class], now.UnixNano()) {
 		return limitSend
 	}
-	if r.overLimitCount.Add(1)%r.slip == 0 {
+	if r.overLimitCount.Add(1)%r.slipInterval == 0 {
 		r.stats.Slipped.Add(1)
 		return limitSlip
 	}

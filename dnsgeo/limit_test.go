@@ -134,7 +134,7 @@ func TestLimitSlotClaimRace(t *testing.T) {
 	spent := 0
 	for range 2 {
 		slot := r.claimSlot(ways, 7, now)
-		for slot.allow(r.interval[rateAnswer], now) {
+		for slot.allow(r.nanosPerResponse[rateAnswer], now) {
 			spent++
 		}
 	}
@@ -142,7 +142,7 @@ func TestLimitSlotClaimRace(t *testing.T) {
 		t.Errorf("%d went out of credit for 200, %d displaced", spent, stats.Displaced.Load())
 	}
 	// A network that evicts another starts with full credit.
-	if r.claimSlot(ways, 9, now); !ways[0].allow(r.interval[rateAnswer], now) || stats.Displaced.Load() != 1 {
+	if r.claimSlot(ways, 9, now); !ways[0].allow(r.nanosPerResponse[rateAnswer], now) || stats.Displaced.Load() != 1 {
 		t.Errorf("a new network has no credit, %d displaced", stats.Displaced.Load())
 	}
 }

@@ -22,13 +22,13 @@ type locator struct {
 	byContinent map[string][]string
 	byCountry   map[string][]string
 	byASN       map[uint32][]string
-	files       *filechange.Detector
+	fileChanges *filechange.Detector
 	warnings    warnings
 }
 
 // newLocator loads the configured map and databases. prev is the locator that it replaces, or nil.
 func newLocator(cfg *Places, prev *locator) (*locator, error) {
-	p := &locator{cfg: *cfg, files: filechange.New(append([]string{cfg.Map}, cfg.Databases...)...)}
+	p := &locator{cfg: *cfg, fileChanges: filechange.New(append([]string{cfg.Map}, cfg.Databases...)...)}
 	p.byContinent, p.byCountry, p.byASN = map[string][]string{}, map[string][]string{}, map[uint32][]string{}
 	for code, sites := range cfg.Continents {
 		p.byContinent[strings.ToUpper(code)] = sites

@@ -75,7 +75,7 @@ func hashFraction(key, hash uint64) float64 {
 
 // rankedSite is a site with its sort keys for one client.
 type rankedSite struct {
-	site        int
+	siteIndex   int
 	preference  int         // index in Location.Prefer, or the length of that list
 	path        networkPath // if the distance is unknown, longer than any real path
 	hasDistance bool        // path is a real distance
@@ -144,7 +144,7 @@ func pickNodes(location *geo.Location, client netip.Prefix, f *fleet, d *dynamic
 		}
 		c.pickFamily(family, f, d, order, key, bits, familyTrace)
 		if nodes := c.nodes[family]; len(nodes) > 0 && c.siteStats == nil {
-			c.siteStats = f.sites[f.nodes[nodes[0]].site].stats
+			c.siteStats = f.sites[f.nodes[nodes[0]].siteIndex].stats
 		}
 	}
 	trace.mergeFamilies(&perFamily)
@@ -159,11 +159,11 @@ func (c *nodeChoice) pickFamily(family family, f *fleet, d *dynamicName, order [
 			if len(c.nodes[family]) >= d.nodesPerAnswer || sites >= d.sitesPerAnswer {
 				break
 			}
-			s, name := &f.sites[r.site].byFamily[family], f.sites[r.site].name
+			s, name := &f.sites[r.siteIndex].byFamily[family], f.sites[r.siteIndex].name
 			if !s.hasEligibleNode {
 				continue
 			}
-			sheds := s.shedPercent > 0 && hashFraction(key, f.sites[r.site].hash)*100 < float64(s.shedPercent)
+			sheds := s.shedPercent > 0 && hashFraction(key, f.sites[r.siteIndex].hash)*100 < float64(s.shedPercent)
 			if s.shedPercent > 0 && len(order) > 1 {
 				c.hashedPrefixBits = bits
 			}
@@ -192,7 +192,7 @@ func (c *nodeChoice) pickFamily(family family, f *fleet, d *dynamicName, order [
 func otherFamilyHasNodes(family family, f *fleet, order []rankedSite) bool {
 	nodes, other := false, false
 	for _, r := range order {
-		byFamily := &f.sites[r.site].byFamily
+		byFamily := &f.sites[r.siteIndex].byFamily
 		nodes = nodes || len(byFamily[family].nodes) > 0
 		other = other || byFamily[1-family].hasEligibleNode
 	}
@@ -213,7 +213,7 @@ func rankSites(order []rankedSite, location *geo.Location, key uint64, f *fleet,
 		if !d.usesSite(s.name) {
 			continue
 		}
-		r := rankedSite{site: i, preference: len(location.Prefer)}
+		r := rankedSite{siteIndex: i, preference: len(location.Prefer)}
 		if n := slices.IndexFunc(location.Prefer, func(name string) bool { return strings.EqualFold(name, s.name) }); n >= 0 {
 			r.preference = n
 		}
@@ -225,11 +225,11 @@ func rankSites(order []rankedSite, location *geo.Location, key uint64, f *fleet,
 		order = append(order, r)
 	}
 	slices.SortStableFunc(order, func(a, b rankedSite) int {
-		return cmp.Or(cmp.Compare(a.preference, b.preference), cmp.Compare(a.path.km, b.path.km), cmp.Compare(a.site, b.site))
+		return cmp.Or(cmp.Compare(a.preference, b.preference), cmp.Compare(a.path.km, b.path.km), cmp.Compare(a.siteIndex, b.siteIndex))
 	})
 	if trace != nil {
 		for i, r := range order {
-			trace.add("site "+f.sites[r.site].name, "number %d: %s", i+1, r.reason(location))
+			trace.add("site "+f.sites[r.siteIndex].name, "number %d: %s", i+1, r.reason(location))
 		}
 	}
 	return order
@@ -272,7 +272,7 @@ func (c *nodeChoice) addNodes(family family, f *fleet, nodes []int, key uint64, 
 func (c *nodeChoice) applyDownPolicy(family family, f *fleet, d *dynamicName, order []rankedSite, trace *reasonList) {
 	c.allNodesDown = true
 	for _, r := range order {
-		for _, i := range f.sites[r.site].byFamily[family].nodes {
+		for _, i := range f.sites[r.siteIndex].byFamily[family].nodes {
 			trace.add("node "+f.nodes[i].Name, "not in answers: %s", f.nodes[i].exclusionReason)
 		}
 	}
@@ -290,7 +290,7 @@ func (c *nodeChoice) applyDownPolicy(family family, f *fleet, d *dynamicName, or
 	}
 	last := f.lastHealthy[d.name][family]
 	for _, r := range order {
-		for _, i := range f.sites[r.site].byFamily[family].nodes {
+		for _, i := range f.sites[r.siteIndex].byFamily[family].nodes {
 			m := &f.nodes[i]
 			if m.Excluded == ExcludedByOperator || d.whenDown == "last" && !slices.Contains(last, m.Name) {
 				continue

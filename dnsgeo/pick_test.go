@@ -316,7 +316,7 @@ func TestServiceRecords(t *testing.T) {
 	} {
 		nodes = threeSites()
 		c.edit(&nodes[0])
-		r.refresh(time.Now())
+		r.refreshFleet(time.Now())
 		for _, qtype := range []uint16{dns.TypeHTTPS, dns.TypeSVCB} {
 			m := exchange(t, r, newQuery("cdn.example.", qtype), "203.0.113.1", tcp)
 			if got := formatRRs(m.Answer); (c.want == "") != (got == "") || !strings.Contains(got, c.want) {
@@ -342,7 +342,7 @@ func TestServiceRecords(t *testing.T) {
 		nodes[i].Port = 8443
 		nodes[i].HTTPS = true
 	}
-	r.refresh(time.Now())
+	r.refreshFleet(time.Now())
 	if got := formatRRs(exchange(t, r, newQuery("cdn.example.", dns.TypeHTTPS), "203.0.113.1", tcp).Answer); !strings.Contains(got, `port="8443"`) {
 		t.Errorf("%q names no port", got)
 	}

@@ -24,11 +24,11 @@ const probesMax = 128
 
 // prober probes the static nodes of one configuration.
 type prober struct {
-	probe  Probe
-	check  func(ctx context.Context, probe Probe, address string) error
-	nodes  []Node
-	health []nodeHealth
-	rounds atomic.Uint64
+	probeConfig     Probe
+	check           func(ctx context.Context, probe Probe, address string) error
+	nodes           []Node
+	health          []nodeHealth
+	completedRounds atomic.Uint64
 }
 
 // nodeHealth is the health check state of one node.
@@ -42,7 +42,7 @@ type nodeHealth struct {
 
 // newProber returns a prober for the static nodes in cfg.
 func newProber(cfg *Config) *prober {
-	p := &prober{probe: cfg.Probe, check: cfg.Check, health: make([]nodeHealth, len(cfg.Static))}
+	p := &prober{probeConfig: cfg.Probe, check: cfg.Check, health: make([]nodeHealth, len(cfg.Static))}
 	for i := range cfg.Static {
 		p.nodes = append(p.nodes, cfg.Static[i].node())
 	}
@@ -71,7 +71,7 @@ func (s *StaticNode) node() Node {
 // sameTargets reports whether cfg has the same nodes and health check settings, so that the health
 // state can be kept.
 func (p *prober) sameTargets(cfg *Config) bool {
-	if p == nil || p.probe != cfg.Probe || len(p.nodes) != len(cfg.Static) {
+	if p == nil || p.probeConfig != cfg.Probe || len(p.nodes) != len(cfg.Static) {
 		return false
 	}
 	for i := range cfg.Static {
@@ -91,7 +91,7 @@ func (p *prober) withConfig(cfg *Config) *prober {
 		next.health[i].hasResult, next.health[i].up, next.health[i].err = p.health[i].hasResult, p.health[i].up, p.health[i].err
 		p.health[i].mu.Unlock()
 	}
-	next.rounds.Store(p.rounds.Load())
+	next.completedRounds.Store(p.completedRounds.Load())
 	return next
 }
 
@@ -112,21 +112,21 @@ func (p *prober) currentNodes() []Node {
 
 // probeAll checks every node once.
 func (p *prober) probeAll(ctx context.Context) {
-	if p.probe.Kind != "off" && p.check != nil {
+	if p.probeConfig.Kind != "off" && p.check != nil {
 		var group errgroup.Group
 		group.SetLimit(probesMax)
 		for i := range p.nodes {
 			group.Go(func() error {
 				err := p.probeNode(ctx, &p.nodes[i])
 				if ctx.Err() == nil {
-					p.health[i].record(err, &p.probe)
+					p.health[i].record(err, &p.probeConfig)
 				}
 				return nil
 			})
 		}
 		_ = group.Wait()
 	}
-	p.rounds.Add(1)
+	p.completedRounds.Add(1)
 }
 
 // record updates the state with the result of a check. The first result takes effect immediately.
@@ -149,15 +149,15 @@ func (h *nodeHealth) record(err error, probe *Probe) {
 
 // probeNode checks the addresses of a node, and returns the first error.
 func (p *prober) probeNode(ctx context.Context, n *Node) error {
-	ctx, cancel := context.WithTimeout(ctx, p.probe.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, p.probeConfig.Timeout)
 	defer cancel()
-	port := p.probe.Port
+	port := p.probeConfig.Port
 	if port == 0 {
 		port = n.Port
 	}
 	for _, a := range n.Addresses {
 		at := net.JoinHostPort(a.String(), strconv.Itoa(port))
-		if err := p.check(ctx, p.probe, at); err != nil {
+		if err := p.check(ctx, p.probeConfig, at); err != nil {
 			return fmt.Errorf("%s: %w", at, err)
 		}
 	}
@@ -174,7 +174,7 @@ func (r *Responder) runProbes(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-time.After(p.probe.Interval):
+		case <-time.After(p.probeConfig.Interval):
 		}
 	}
 }

@@ -21,7 +21,7 @@ type queryLogEntry struct {
 	name, qtype, rcode, transport, zone, site, country string
 	from                                               netip.Addr
 	client                                             netip.Prefix
-	scope                                              uint8
+	subnetScopeBits                                    uint8
 }
 
 // nextIsLogged reports whether the next query is due to be logged. If so, the fast path must leave it
@@ -47,7 +47,7 @@ func (r *Responder) logQuery(s *snapshot, q *query, m *dns.Msg, res *resolution)
 	}
 	line := queryLogEntry{
 		name: q.name, qtype: dns.Type(q.qtype).String(), rcode: dns.RcodeToString[m.Rcode], transport: q.transport.String(),
-		country: res.location.Country, from: q.from, scope: res.subnetScopeBits,
+		country: res.location.Country, from: q.from, subnetScopeBits: res.subnetScopeBits,
 	}
 	if p, ok := q.edns.subnet.prefix(); ok {
 		line.client = netip.PrefixFrom(p.Addr(), min(p.Bits(), geo.NetworkBits(p.Addr()))).Masked()
@@ -77,7 +77,7 @@ func (r *Responder) runQueryLog(ctx context.Context) error {
 				slog.String("via", l.transport), slog.String("from", l.from.String()),
 			}
 			if l.client.IsValid() {
-				attrs = append(attrs, slog.String("client", l.client.String()), slog.Int("scope", int(l.scope)))
+				attrs = append(attrs, slog.String("client", l.client.String()), slog.Int("scope", int(l.subnetScopeBits)))
 			}
 			for _, more := range [][2]string{{"zone", l.zone}, {"site", l.site}, {"country", l.country}} {
 				if more[1] != "" {

@@ -33,7 +33,7 @@ func (r *Responder) watchFiles(ctx context.Context) error {
 // reloadLocator replaces the locator if its files have changed and are valid.
 func (r *Responder) reloadLocator() {
 	old := r.snap.Load().zones.locator
-	if !old.files.ChangedAndStable() {
+	if !old.fileChanges.ChangedAndStable() {
 		return
 	}
 	next, err := newLocator(&old.cfg, old)
@@ -59,7 +59,7 @@ func (r *Responder) reloadLocator() {
 // reloadZones replaces each zone whose file or keys have changed and are valid.
 func (r *Responder) reloadZones() {
 	for apex, old := range r.snap.Load().zones.byApex {
-		if !old.files.ChangedAndStable() {
+		if !old.fileChanges.ChangedAndStable() {
 			continue
 		}
 		next, err := compileZone(old.cfg, old)

@@ -43,13 +43,13 @@ type query struct {
 
 // edns holds the fields of a query's OPT record.
 type edns struct {
-	present      bool
-	do, co       bool // DNSSEC OK; compact answers OK (RFC 9824)
-	version      uint8
-	udpSize      int // largest UDP response that the client accepts
-	subnet       subnet
-	cookie       []byte // the option's data, aliasing the raw query; nil if absent
-	cookieStatus cookieStatus
+	present                    bool
+	dnssecOK, compactAnswersOK bool // DNSSEC OK; compact answers OK (RFC 9824)
+	version                    uint8
+	udpSize                    int // largest UDP response that the client accepts
+	subnet                     subnet
+	cookie                     []byte // the option's data, aliasing the raw query; nil if absent
+	cookieStatus               cookieStatus
 }
 
 const headerBytes = 12
@@ -82,7 +82,7 @@ func (r *Responder) respondAt(out, raw []byte, from netip.AddrPort, via transpor
 	if m == nil {
 		m, res = s.answer(q)
 	}
-	switch s.zones.guard.rateLimit(q, rateClassOf(m, &res), res.zoneID()) {
+	switch s.zones.spoofGuard.rateLimit(q, rateClassOf(m, &res), res.zoneID()) {
 	case limitDrop:
 		r.countQuery(q, m, &res)
 		return out
@@ -119,14 +119,14 @@ func (s *snapshot) parseQuery(raw []byte, from netip.AddrPort, via transport, no
 	}
 	e, err := readEDNS(raw)
 	q.edns = e
-	q.edns.cookieStatus = s.zones.guard.verifyCookie(e.cookie, q.from, now)
+	q.edns.cookieStatus = s.zones.spoofGuard.verifyCookie(e.cookie, q.from, now)
 	if q.edns.cookieStatus == cookieMalformed { // no usable client cookie to echo
 		q.edns.cookie, err = nil, errCookieLength
 	}
 	if binary.BigEndian.Uint16(raw[4:]) == 1 {
 		q.msg.Question = firstQuestion(raw)
 	}
-	if err == nil && binary.BigEndian.Uint16(raw[4:]) == 0 && e.cookie != nil && s.zones.guard.cookies != nil {
+	if err == nil && binary.BigEndian.Uint16(raw[4:]) == 0 && e.cookie != nil && s.zones.spoofGuard.cookies != nil {
 		// The query only requests a cookie (RFC 7873 5.4).
 		if q.edns.cookieStatus == cookieInvalid {
 			return reply(dns.RcodeBadCookie)
@@ -148,7 +148,7 @@ func (s *snapshot) parseQuery(raw []byte, from netip.AddrPort, via transport, no
 	if q.qtype == dns.TypeNXNAME { // RFC 9824 3.5
 		return reply(dns.RcodeFormatError)
 	}
-	if via == udp && s.zones.guard.cookieRequired && !q.edns.cookieStatus.verified() {
+	if via == udp && s.zones.spoofGuard.cookieRequired && !q.edns.cookieStatus.verified() {
 		q, m := reply(dns.RcodeBadCookie) // includes a new cookie (RFC 7873 5.2.3)
 		if q.edns.cookieStatus == cookieNone {
 			m.Rcode, m.Truncated = dns.RcodeSuccess, true
@@ -202,7 +202,7 @@ func readEDNS(raw []byte) (edns, error) {
 			e.present = true
 			e.udpSize = max(int(binary.BigEndian.Uint16(head[2:])), udpBytesMin)
 			e.version = head[5]
-			e.do, e.co = head[6]&0x80 != 0, head[6]&0x40 != 0
+			e.dnssecOK, e.compactAnswersOK = head[6]&0x80 != 0, head[6]&0x40 != 0
 			if err := e.parseOptions(raw[at+10 : end]); err != nil {
 				return e, err
 			}
@@ -264,14 +264,14 @@ func (s *snapshot) withOPT(q *query, m *dns.Msg, rcode int, scope uint8) *dns.Ms
 	}
 	opt := &dns.OPT{Hdr: dns.RR_Header{Name: ".", Rrtype: dns.TypeOPT}}
 	opt.SetUDPSize(uint16(s.zones.limits.UDPBytes))
-	opt.SetDo(q.edns.do)
-	opt.SetCo(q.edns.co)
+	opt.SetDo(q.edns.dnssecOK)
+	opt.SetCo(q.edns.compactAnswersOK)
 	if q.edns.subnet.present {
 		opt.Option = append(opt.Option, q.edns.subnet.responseOption(scope))
 	}
-	if q.edns.cookie != nil && s.zones.guard.cookies != nil {
+	if q.edns.cookie != nil && s.zones.spoofGuard.cookies != nil {
 		var cookie [cookieBytes]byte
-		s.zones.guard.cookies.writeCookie(cookie[:], q.edns.cookie, q.edns.cookieStatus, q.from, q.now)
+		s.zones.spoofGuard.cookies.writeCookie(cookie[:], q.edns.cookie, q.edns.cookieStatus, q.from, q.now)
 		opt.Option = append(opt.Option, &dns.EDNS0_COOKIE{Code: dns.EDNS0COOKIE, Cookie: hex.EncodeToString(cookie[:])})
 	}
 	m.Extra = append(m.Extra, opt)
@@ -289,7 +289,7 @@ func (s *snapshot) sizeMax(q *query) int {
 
 func (s *snapshot) sizeMaxUDP(queryBytes, clientMax int, status cookieStatus) int {
 	size := min(clientMax, s.zones.limits.UDPBytes)
-	if factor := s.zones.guard.amplificationRatioMax; factor > 0 && !status.verified() {
+	if factor := s.zones.spoofGuard.amplificationRatioMax; factor > 0 && !status.verified() {
 		size = min(size, factor*queryBytes)
 	}
 	return size

@@ -132,7 +132,7 @@ func (r *Responder) Run(ctx context.Context) error {
 	p := r.prober
 	r.mu.Unlock()
 	p.probeAll(ctx)
-	r.refresh(time.Now())
+	r.refreshFleet(time.Now())
 	group.Go(func() error { return r.watchNodes(ctx) })
 	group.Go(func() error { return r.runProbes(ctx) })
 	group.Go(func() error { return r.runQueryLog(ctx) })
@@ -155,7 +155,7 @@ func (r *Responder) watchNodes(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case now := <-tick.C:
-			r.refresh(now)
+			r.refreshFleet(now)
 		}
 	}
 }

@@ -69,7 +69,7 @@ func TestIdleSheddersAreDeleted(t *testing.T) {
 	for i := range nodes {
 		nodes[i].Load = 100
 	}
-	r.refresh(now)
+	r.refreshFleet(now)
 	if f := r.snap.Load().fleet; f.sites[0].byFamily[ipv4].shedPercent != shedStep || len(r.shedders) != len(nodes) {
 		t.Errorf("the site sheds %d%%, %d states", f.sites[0].byFamily[ipv4].shedPercent, len(r.shedders))
 	}
@@ -77,7 +77,7 @@ func TestIdleSheddersAreDeleted(t *testing.T) {
 	nodes[0].Load = 0
 	for range 10 {
 		now = now.Add(time.Minute)
-		r.refresh(now)
+		r.refreshFleet(now)
 	}
 	if len(r.shedders) != 0 || r.snap.Load().fleet.sites[0].byFamily[ipv4].shedPercent != 0 {
 		t.Errorf("%d states are left", len(r.shedders))
@@ -98,21 +98,21 @@ func TestColdNodes(t *testing.T) {
 	}
 	now := time.Now()
 	nodes[0].Cold = true
-	if r.refresh(now); good() != 5 {
+	if r.refreshFleet(now); good() != 5 {
 		t.Errorf("%d nodes, one of 6 is cold", good())
 	}
-	if r.refresh(now.Add(coldExclusionMax - time.Second)); good() != 5 {
+	if r.refreshFleet(now.Add(coldExclusionMax - time.Second)); good() != 5 {
 		t.Errorf("%d nodes before its time", good())
 	}
-	if r.refresh(now.Add(coldExclusionMax)); good() != 6 {
+	if r.refreshFleet(now.Add(coldExclusionMax)); good() != 6 {
 		t.Errorf("%d nodes: a node without clients stays cold", good())
 	}
 	nodes = threeSites()
-	r.refresh(now.Add(coldExclusionMax))
+	r.refreshFleet(now.Add(coldExclusionMax))
 	for i := range nodes {
 		nodes[i].Cold = true
 	}
-	if r.refresh(now.Add(time.Hour)); good() != 6 {
+	if r.refreshFleet(now.Add(time.Hour)); good() != 6 {
 		t.Errorf("%d nodes where all are cold", good())
 	}
 }

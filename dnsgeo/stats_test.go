@@ -74,7 +74,7 @@ func TestStats(t *testing.T) {
 	for i := range nodes {
 		nodes[i].Excluded = ExcludedDead
 	}
-	r.refresh(time.Now())
+	r.refreshFleet(time.Now())
 	send(2, "geo.cdn.example.", dns.TypeA, "")
 	if n := r.stats.Down.Load(); n != 2 {
 		t.Errorf("%d answers without a node that is well", n)

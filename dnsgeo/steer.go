@@ -19,16 +19,16 @@ func (s *snapshot) addDynamicRecords(q *query, m *dns.Msg, res *resolution) {
 	res.nodeChoice = pickNodes(&res.location, client, s.fleet, res.owner.dynamic, familiesOf(q.qtype), nil)
 	res.isDynamic = true
 	if fromSubnet {
-		res.subnetScopeBits = max(res.locationScope.bits, res.nodeChoice.hashedPrefixBits)
+		res.subnetScopeBits = max(res.locationScope.prefixBits, res.nodeChoice.hashedPrefixBits)
 	}
 	m.Answer = s.fleet.appendRecords(m.Answer, res.owner.dynamic, &res.nodeChoice, res.name, q.qtype)
 }
 
 // locationScope describes the queries to which a location applies.
 type locationScope struct {
-	bits uint8 // prefix length to which the location applies
+	prefixBits uint8 // prefix length to which the location applies
 	// resolver is the network key of the resolver, if the location depends on it; else 0.
-	resolver uint64
+	resolverNetwork uint64
 	// cacheable reports whether all queries with the same network keys have this location.
 	cacheable bool
 }
@@ -37,19 +37,19 @@ type locationScope struct {
 // locate, such as a private one, the resolver's location is used (RFC 7871 11.3).
 func (s *snapshot) locateClient(client netip.Prefix, resolver netip.Addr) (geo.Location, locationScope) {
 	location, prefix := s.zones.locator.locate(client.Addr(), s.fleet)
-	e := locationScope{bits: uint8(prefix.Bits()), cacheable: keyDeterminesLocation(client, uint8(prefix.Bits()))}
+	e := locationScope{prefixBits: uint8(prefix.Bits()), cacheable: keyDeterminesLocation(client, uint8(prefix.Bits()))}
 	if location.CanRankSites() {
 		return location, e
 	}
 	source := netip.PrefixFrom(resolver, resolver.BitLen())
 	fallback, prefix := s.zones.locator.locate(resolver, s.fleet)
-	e.resolver, e.cacheable = networkKey(source), e.cacheable && keyDeterminesLocation(source, uint8(prefix.Bits()))
+	e.resolverNetwork, e.cacheable = networkKey(source), e.cacheable && keyDeterminesLocation(source, uint8(prefix.Bits()))
 	if !fallback.CanRankSites() {
 		return location, e
 	}
 	// With scope 0, the resolver would reuse this answer even for clients that can be located.
 	_, hashedBits := clientHash(client)
-	e.bits = max(e.bits, hashedBits)
+	e.prefixBits = max(e.prefixBits, hashedBits)
 	return fallback, e
 }
 

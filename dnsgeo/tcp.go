@@ -49,9 +49,9 @@ func (c *connLimiter) release(from netip.Addr) {
 
 // Connections returns the number of open TCP connections.
 func (r *Responder) Connections() int {
-	r.conns.mu.Lock()
-	defer r.conns.mu.Unlock()
-	return r.conns.open
+	r.connLimiter.mu.Lock()
+	defer r.connLimiter.mu.Unlock()
+	return r.connLimiter.open
 }
 
 func connLimitKey(from netip.Addr) netip.Addr {
@@ -94,14 +94,14 @@ func (r *Responder) serveTCP(ctx context.Context, t *net.TCPListener) error {
 		peer := c.RemoteAddr().(*net.TCPAddr).AddrPort()
 		from := netip.AddrPortFrom(peer.Addr().Unmap().WithZone(""), peer.Port())
 		key := connLimitKey(from.Addr())
-		if !r.conns.acquire(key, &r.snap.Load().zones.limits) {
+		if !r.connLimiter.acquire(key, &r.snap.Load().zones.limits) {
 			r.stats.ConnectionsRefused.Add(1)
 			c.Close()
 			continue
 		}
 		r.stats.Connections.Add(1)
 		all.Go(func() {
-			defer r.conns.release(key)
+			defer r.connLimiter.release(key)
 			r.serveConn(ctx, c, from)
 		})
 	}

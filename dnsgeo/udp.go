@@ -31,7 +31,7 @@ type queuedQuery struct {
 	controlLen  int
 	from        netip.AddrPort
 	data        [queuedBytesMax]byte
-	n           int
+	dataLen     int
 }
 
 // push copies the i-th datagram into the backlog. It returns false if the backlog is full.
@@ -45,7 +45,7 @@ func (b *backlog) push(d *batchConn, i int) bool {
 	in, h := &d.in[i], &d.inHdr[i].hdr
 	q.sockaddr, q.sockaddrLen, q.from = in.sockaddr, h.Namelen, from
 	q.controlLen = copy(q.control[:], in.control[:controlLen(h)])
-	q.n = copy(q.data[:], raw)
+	q.dataLen = copy(q.data[:], raw)
 	return true
 }
 
@@ -98,7 +98,7 @@ func (r *Responder) serveBatch(d *batchConn, n int, f *fastPath, waiting *backlo
 	r.flush(d)
 	for turn := 0; turn < backlogBatchSize && waiting.n > 0; turn++ {
 		q := waiting.pop()
-		d.queueTo(&q.sockaddr, q.sockaddrLen, q.control[:q.controlLen], f.respondSlow(d.outBuffer(), q.data[:q.n], q.from, now))
+		d.queueTo(&q.sockaddr, q.sockaddrLen, q.control[:q.controlLen], f.respondSlow(d.outBuffer(), q.data[:q.dataLen], q.from, now))
 	}
 	r.flush(d)
 }

@@ -27,7 +27,7 @@ func (s *snapshot) steeringWarnings() (found warnings) {
 	for i := range s.fleet.nodes {
 		if m := &s.fleet.nodes[i]; !strings.HasPrefix(m.Excluded, ExcludedByOperator) {
 			for family := range numFamilies {
-				serving[m.site][family] = serving[m.site][family] || len(m.addresses[family]) > 0
+				serving[m.siteIndex][family] = serving[m.siteIndex][family] || len(m.addresses[family]) > 0
 			}
 			if m.Warning != "" {
 				found.addOnce(m.Warning)

@@ -69,7 +69,7 @@ func TestJoiningNodeWarningIsLoggedOnce(t *testing.T) {
 	nodes[1].Coordinates = nil
 	for _, reason := range []string{ExcludedJoining, "", ExcludedDead, ""} {
 		nodes[1].Excluded = reason
-		r.refresh(time.Now())
+		r.refreshFleet(time.Now())
 	}
 	if strings.Count(log.String(), "set cluster.place in nrt") != 1 {
 		t.Errorf("the log:\n%s", &log)

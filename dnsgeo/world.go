@@ -87,7 +87,7 @@ func (s *snapshot) assignCountry(code string, d *dynamicName, family family) Wor
 		location = geo.Location{Country: code, Continent: c.Continent, Point: c.Centre, HasPoint: true}
 		s.zones.locator.applyPreferences(&location)
 	}
-	order := slices.DeleteFunc(rankSites(nil, &location, 0, s.fleet, d, nil), func(r rankedSite) bool { return !s.fleet.sites[r.site].byFamily[family].hasEligibleNode })
+	order := slices.DeleteFunc(rankSites(nil, &location, 0, s.fleet, d, nil), func(r rankedSite) bool { return !s.fleet.sites[r.siteIndex].byFamily[family].hasEligibleNode })
 	switch {
 	case len(order) == 0:
 		out.Reason = "no node is available: " + d.whenDown
@@ -96,7 +96,7 @@ func (s *snapshot) assignCountry(code string, d *dynamicName, family family) Wor
 	case len(order) > 1 && !order[0].hasDistance && order[0].preference == len(location.Prefer):
 		out.Reason = order[0].reason(&location)
 	default:
-		out.Site, out.Reason = s.fleet.sites[order[0].site].name, order[0].reason(&location)
+		out.Site, out.Reason = s.fleet.sites[order[0].siteIndex].name, order[0].reason(&location)
 	}
 	return out
 }

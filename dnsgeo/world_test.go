@@ -39,7 +39,7 @@ func TestWorldMatchesAnswers(t *testing.T) {
 		{"www", func() { nodes[3].Addresses = []netip.Addr{netip.MustParseAddr("2001:db8::1")} }},
 	} {
 		c.change()
-		r.refresh(time.Now())
+		r.refreshFleet(time.Now())
 		w, err := r.World(c.name + ".cdn.example")
 		if err != nil || len(w.Countries) != len(geo.Countries) {
 			t.Fatalf("%v, %v", w, err)

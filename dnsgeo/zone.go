@@ -26,7 +26,7 @@ type zones struct {
 	limits          Limits
 	// logSampleInterval is the sampling interval of the query log, in queries; 0 disables the log.
 	logSampleInterval uint64
-	guard             *spoofGuard
+	spoofGuard        *spoofGuard
 }
 
 // zone is a compiled zone. A name exists only if it is in owners, which includes empty non-terminals
@@ -42,7 +42,7 @@ type zone struct {
 	id          uint32  // distinguishes zones in the rate limiter
 
 	cfg         *Zone
-	files       *filechange.Detector // the zone file and the keys
+	fileChanges *filechange.Detector // the zone file and the keys
 	fileRecords int                  // number of records in the zone file
 	warnings    warnings
 }
@@ -114,7 +114,7 @@ func compile(cfg *Config, prev *zones) (*zones, error) {
 	}
 	z.collectDynamicNames()
 	var err error
-	if z.guard, err = newSpoofGuard(cfg); err != nil {
+	if z.spoofGuard, err = newSpoofGuard(cfg); err != nil {
 		return nil, err
 	}
 	z.locator, err = newLocator(&cfg.Places, prev.locator)
@@ -140,7 +140,7 @@ func compileZone(cfg *Zone, prev *zone) (*zone, error) {
 	if canonical(cfg.Name) != z.apex {
 		z.warnings.add("the zone name is read as %s", z.apex)
 	}
-	z.files = filechange.New(cfg.File, cfg.DNSSEC.Keys)
+	z.fileChanges = filechange.New(cfg.File, cfg.DNSSEC.Keys)
 	records, err := z.readRecords(cfg)
 	if err != nil {
 		return nil, err

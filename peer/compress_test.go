@@ -17,7 +17,7 @@ func TestFirstResponseIsCompressed(t *testing.T) {
 		requester = s.nodes[1]
 	}
 	for _, n := range []*testNode{requester, owner, s.nodes[2]} {
-		resp := n.open("GET", path, "Accept-Encoding: gzip")
+		resp := n.sendRequest("GET", path, "Accept-Encoding: gzip")
 		defer resp.Body.Close()
 		if resp.Header.Get("Content-Encoding") != "gzip" {
 			t.Fatalf("%s: not compressed (%s)", n.name, cacheStatusHeader(resp))
@@ -25,7 +25,7 @@ func TestFirstResponseIsCompressed(t *testing.T) {
 		if body, err := io.ReadAll(must(gzip.NewReader(resp.Body))); err != nil || string(body) != text {
 			t.Errorf("%s: %.40q, %v", n.name, body, err)
 		}
-		n.expect(text)
+		n.expectBody(text)
 	}
 	s.expectFetches(1)
 }

@@ -19,16 +19,16 @@ func fileByCookie(w http.ResponseWriter, r *http.Request) {
 
 func TestCookieDependentFileIsNotStored(t *testing.T) {
 	_, requester, owner := startOwnerAndRequester(t, "", fileByCookie)
-	requester.expect("file session=ann", "Cookie: session=ann")
-	owner.expect("file ")
-	requester.expect("file ")
+	requester.expectBody("file session=ann", "Cookie: session=ann")
+	owner.expectBody("file ")
+	requester.expectBody("file ")
 }
 
 func TestAnonymousFileIsSharedDespiteCookies(t *testing.T) {
 	s, requester, owner := startOwnerAndRequester(t, "", fileByCookie)
-	owner.expect("file ")
-	requester.expect("file ", "Cookie: _ga=1")
-	if got := cacheStatusHeader(requester.expect("file ", "Cookie: _ga=2")); !strings.Contains(got, requester.name+"; hit") {
+	owner.expectBody("file ")
+	requester.expectBody("file ", "Cookie: _ga=1")
+	if got := cacheStatusHeader(requester.expectBody("file ", "Cookie: _ga=2")); !strings.Contains(got, requester.name+"; hit") {
 		t.Errorf("the second request: %s", got)
 	}
 	s.expectFetches(1)
@@ -41,7 +41,7 @@ func TestOwnerFetchesStaticFileAnonymously(t *testing.T) {
 	}, "fra", "fra", "ams", "shield")
 	for range 3 {
 		for _, n := range s.nodes {
-			n.expect("file ", "Cookie: _ga=1")
+			n.expectBody("file ", "Cookie: _ga=1")
 		}
 	}
 	s.expectFetches(3) // two with the client's cookies, and one without
@@ -61,7 +61,7 @@ func (p legacyPeers) Fetch(ctx context.Context, node string, q *cache.PeerReques
 func TestHitFromOlderReleaseNeedsExplicitTTL(t *testing.T) {
 	s, requester, owner := startOwnerAndRequester(t, "", fileByCookie)
 	requester.cache.SetPeers(legacyPeers{requester.peers})
-	owner.expect("file ")
-	requester.expect("file session=bob", "Cookie: session=bob")
+	owner.expectBody("file ")
+	requester.expectBody("file session=bob", "Cookie: session=bob")
 	s.expectFetches(2)
 }

@@ -23,7 +23,7 @@ import (
 
 // get returns the status and body of a target.
 func (n *testNode) get(target string, fields ...string) string {
-	resp := n.open("GET", target, fields...)
+	resp := n.sendRequest("GET", target, fields...)
 	defer resp.Body.Close()
 	body, _ := io.ReadAll(resp.Body)
 	return fmt.Sprint(resp.StatusCode, " ", string(body))
@@ -114,7 +114,7 @@ func TestFailureIsAttributedToOwnerOrOrigin(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			p, m, start := new(Peers), new(member), time.Now()
 			p.Apply(configWith(time.Second))
-			p.view.Store(&memberSnapshot{members: map[string]*member{"a": m}})
+			p.memberSnapshot.Store(&memberSnapshot{members: map[string]*member{"a": m}})
 			time.Sleep(tt.took)
 			for event := range strings.FieldsSeq(tt.meanwhile) {
 				switch event {
@@ -194,7 +194,7 @@ func TestPausedOwnerDoesNotRefetchSingleUseURL(t *testing.T) {
 	requester.peers.Apply(configWith(time.Millisecond))
 	owner.pauseMu.Lock()
 	var client sync.WaitGroup
-	client.Go(func() { requester.expect("hello") })
+	client.Go(func() { requester.expectBody("hello") })
 	<-arrived
 	owner.pauseMu.Unlock()
 	eventually(t, "the owner responds", func() bool { return requester.peers.stats.Requests[resultSlow].Load() == 1 })
@@ -239,7 +239,7 @@ func (c slowConn) Read(b []byte) (int, error) {
 func TestCongestedOwnerIsSkipped(t *testing.T) {
 	body := randomString(200_000)
 	_, requester, owner := startOwnerAndRequester(t, "", serveFile(`"1"`, body))
-	m := requester.peers.view.Load().members[owner.name]
+	m := requester.peers.memberSnapshot.Load().members[owner.name]
 	m.fastestConnect.Store(1)
 	requester.congested.Store(true)
 	requester.peers.Apply(configWith(slowBodyTolerance))
@@ -279,7 +279,7 @@ func TestThousandClientsCauseOneFetch(t *testing.T) {
 	s := newSite(t, "", serveHello, slices.Repeat([]string{"fra"}, 10)...)
 	var clients sync.WaitGroup
 	for i := range 1000 {
-		clients.Go(func() { s.nodes[i%len(s.nodes)].expect("hello") })
+		clients.Go(func() { s.nodes[i%len(s.nodes)].expectBody("hello") })
 	}
 	clients.Wait()
 	s.expectFetches(1)
@@ -310,7 +310,7 @@ func TestOwnerCheckUsesOnlyURLsWithFreshResponses(t *testing.T) {
 		w.Header().Set("Cache-Control", r.URL.RawQuery)
 		w.Header().Set("ETag", `W/"1"`)
 	})
-	health := requester.peers.view.Load().members[owner.name].origins.forOrigin("o")
+	health := requester.peers.memberSnapshot.Load().members[owner.name].originHealth.forOrigin("o")
 	health.recordFailure(0, true)
 	health.scheduleCheck(0)
 	for _, directives := range []string{"", "max-age=0", "no-cache,max-age=600", "max-age=600"} {

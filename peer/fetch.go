@@ -36,7 +36,7 @@ func (p *Peers) Fetch(ctx context.Context, node string, q *cache.PeerRequest, ea
 	}
 	cfg, start := p.cfg.Load(), time.Now()
 	origin, wait := cfg.Origins[q.Route.Origin], cfg.Timeout+m.networkDelayBudget(q.Level)
-	hedge := &hedge{onTimeout: func() {
+	hedge := &hedgeTimer{onTimeout: func() {
 		m.recordFailure(start)
 		slow()
 	}}
@@ -49,7 +49,7 @@ func (p *Peers) Fetch(ctx context.Context, node string, q *cache.PeerRequest, ea
 	}}
 	// Use twice the origin's timeout, so that the other node's own timeouts expire first.
 	t := p.newTransfer(httptrace.WithClientTrace(ctx, interim), m, 2*origin.Timeout)
-	header := encodeRequest(q, digest(q.Key, origin), barrier)
+	header := encodeRequest(q, shareKeyDigest(q.Key, origin), barrier)
 	hedge.start(wait)
 	resp, err := t.roundTrip(m, header)
 	if late := hedge.stop(); !late && errors.Is(err, refusalReason(cache.RefusedURLNotStored)) {
@@ -76,27 +76,27 @@ func (p *Peers) Fetch(ctx context.Context, node string, q *cache.PeerRequest, ea
 	case result == resultError || result == resultPurgeLag:
 		m.recordFailure(start)
 	default:
-		m.failures.Store(0)
+		m.consecutiveFailures.Store(0)
 	}
 	p.stats.count(result, time.Since(start))
 	return resp, p.recordOutcome(m, q, start, resp, err), err
 }
 
 // hedge calls onTimeout unless it is stopped in time.
-type hedge struct {
+type hedgeTimer struct {
 	onTimeout func()
 	mu        sync.Mutex
 	timer     *time.Timer // nil when stopped
 	fired     bool
 }
 
-func (h *hedge) start(wait time.Duration) {
+func (h *hedgeTimer) start(wait time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.timer = time.AfterFunc(wait, h.onTimeout)
 }
 
-func (h *hedge) stop() (fired bool) {
+func (h *hedgeTimer) stop() (fired bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.timer != nil {
@@ -107,7 +107,7 @@ func (h *hedge) stop() (fired bool) {
 
 // reserve takes a slot for a request to a node, and returns the request's purge barrier.
 func (p *Peers) reserve(node string) (*member, []byte, error) {
-	m := p.view.Load().members[node]
+	m := p.memberSnapshot.Load().members[node]
 	barrier, ok := p.hooks.Purges.Barrier()
 	switch {
 	case m == nil:

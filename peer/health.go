@@ -162,7 +162,7 @@ func fetchFailed(resp *cache.PeerResponse, err error) (failed, sent bool) {
 // origin.
 func (p *Peers) recordOutcome(m *member, q *cache.PeerRequest, start time.Time, resp *cache.PeerResponse, err error) cache.Retry {
 	origin, took := p.cfg.Load().Origins[q.Route.Origin], time.Since(start)
-	own, owner := p.origins.forOrigin(q.Route.Origin), m.origins.forOrigin(q.Route.Origin)
+	own, owner := p.ownOriginHealth.forOrigin(q.Route.Origin), m.originHealth.forOrigin(q.Route.Origin)
 	failed, sent := fetchFailed(resp, err)
 	if !failed && err == nil {
 		if !resp.Hit {
@@ -195,23 +195,23 @@ func hasRetryAfter(resp *cache.PeerResponse) bool {
 // Observe implements cache.Peers. If the origin fails for this node too, sharing continues:
 // the owners' stored responses are then most valuable.
 func (p *Peers) Observe(r *message.Request, failed bool) {
-	own := p.origins.forOrigin(r.Route.Origin)
+	own := p.ownOriginHealth.forOrigin(r.Route.Origin)
 	if !failed {
 		own.recordSuccess()
 		return
 	}
 	if own.recordFailure(cache.OwnerHash(r), false); own.inOutage() {
-		for _, m := range p.view.Load().members {
-			m.origins.forOrigin(r.Route.Origin).clearFailures()
+		for _, m := range p.memberSnapshot.Load().members {
+			m.originHealth.forOrigin(r.Route.Origin).clearFailures()
 		}
 	}
 }
 
 // Recheck implements cache.Peers.
 func (p *Peers) Recheck(origin string, request func() *cache.PeerRequest) {
-	for _, m := range p.view.Load().members {
-		if owner := m.origins.forOrigin(origin); owner.startCheck() {
-			p.check(m, request(), func(failed bool) {
+	for _, m := range p.memberSnapshot.Load().members {
+		if owner := m.originHealth.forOrigin(origin); owner.startCheck() {
+			p.checkInBackground(m, request(), func(failed bool) {
 				if failed {
 					owner.scheduleCheck(recheckIntervalAfterFailure)
 				} else {
@@ -223,13 +223,13 @@ func (p *Peers) Recheck(origin string, request func() *cache.PeerRequest) {
 }
 
 // check tests a node in the background, by repeating a request that had a storable response.
-func (p *Peers) check(m *member, template *cache.PeerRequest, done func(failed bool)) {
+func (p *Peers) checkInBackground(m *member, template *cache.PeerRequest, done func(failed bool)) {
 	if !p.checkSlots.TryAcquire(1) {
 		done(false)
 		return
 	}
 	q := &cache.PeerRequest{Request: *template.Clone(), Key: template.Key, Level: message.LevelShield}
-	if v := p.view.Load(); slices.Contains(v.owners[v.self.Site], m) {
+	if v := p.memberSnapshot.Load(); slices.Contains(v.owners[v.self.Site], m) {
 		q.Level = message.LevelSite
 	}
 	p.stats.Checks.Add(1)
@@ -248,8 +248,8 @@ func (p *Peers) check(m *member, template *cache.PeerRequest, done func(failed b
 
 // Suspended returns the nodes that are not used as owners because they fail to reach an origin.
 func (p *Peers) Suspended(origin string) (nodes []string) {
-	for name, m := range p.view.Load().members {
-		if m.origins.forOrigin(origin).suspended() {
+	for name, m := range p.memberSnapshot.Load().members {
+		if m.originHealth.forOrigin(origin).suspended() {
 			nodes = append(nodes, name)
 		}
 	}

@@ -21,9 +21,9 @@ const (
 // outbox holds the next message for each recipient. A message for an unreachable node stays queued
 // until the node returns.
 type outbox struct {
-	wake   chan struct{}
-	mu     sync.Mutex
-	queued map[string][]byte
+	wake          chan struct{}
+	mu            sync.Mutex
+	messageByNode map[string][]byte
 }
 
 func (p *Peers) setRecipients(self *cluster.Member, all []cluster.Member) {
@@ -36,22 +36,22 @@ func (p *Peers) setRecipients(self *cluster.Member, all []cluster.Member) {
 	queued := map[string][]byte{}
 	for i := range all {
 		if m := &all[i]; self.SharesCache && m.SharesCache && !m.Self && !m.DeclaredGone && m.Site != "" && sites[m.Site] {
-			queued[m.Name] = p.outbox.queued[m.Name]
+			queued[m.Name] = p.outbox.messageByNode[m.Name]
 		}
 	}
-	p.outbox.queued = queued
+	p.outbox.messageByNode = queued
 }
 
 // Invalidate implements cache.Peers.
 func (p *Peers) Invalidate(v cache.Invalidation) {
 	p.outbox.mu.Lock()
 	defer p.outbox.mu.Unlock()
-	for node, msg := range p.outbox.queued {
+	for node, msg := range p.outbox.messageByNode {
 		if len(msg)+1+binary.MaxVarintLen32+len(v.Name) > queuedBytesMax {
 			p.stats.InvalidationsDropped.Add(1)
 			continue
 		}
-		p.outbox.queued[node] = append(binary.AppendUvarint(append(msg, byte(v.Kind)), uint64(len(v.Name))), v.Name...)
+		p.outbox.messageByNode[node] = append(binary.AppendUvarint(append(msg, byte(v.Kind)), uint64(len(v.Name))), v.Name...)
 		select {
 		case p.outbox.wake <- struct{}{}:
 		default:
@@ -62,9 +62,9 @@ func (p *Peers) Invalidate(v cache.Invalidation) {
 func (p *Peers) sendInvalidations() {
 	p.outbox.mu.Lock()
 	defer p.outbox.mu.Unlock()
-	for node, msg := range p.outbox.queued {
+	for node, msg := range p.outbox.messageByNode {
 		if len(msg) > 0 && p.hooks.Cluster.Send(node, kindInvalidations, msg) == nil {
-			p.outbox.queued[node] = nil
+			p.outbox.messageByNode[node] = nil
 		}
 	}
 }

@@ -42,12 +42,12 @@ type member struct {
 	cancel   context.CancelFunc
 	client   *cluster.Client
 
-	fetchesInFlight atomic.Int64
-	failures        atomic.Int64              // consecutive
-	failedAt        atomic.Pointer[time.Time] // time of the last failure
-	fastestConnect  atomic.Int64              // in nanoseconds; a connect takes two round trips; 0 if unknown
+	fetchesInFlight     atomic.Int64
+	consecutiveFailures atomic.Int64              // consecutive
+	failedAt            atomic.Pointer[time.Time] // time of the last failure
+	fastestConnect      atomic.Int64              // in nanoseconds; a connect takes two round trips; 0 if unknown
 
-	origins                       originHealthMap
+	originHealth                  originHealthMap
 	congested, speedCheckCooldown expiringFlag
 }
 
@@ -68,8 +68,8 @@ func (p *Peers) newMember(ctx context.Context, name string) *member {
 }
 
 // refresh rebuilds the view, and cancels the requests to nodes that are no longer alive.
-func (p *Peers) refresh(ctx context.Context) {
-	all, old := p.hooks.Cluster.Members(), p.view.Load()
+func (p *Peers) refreshMembers(ctx context.Context) {
+	all, old := p.hooks.Cluster.Members(), p.memberSnapshot.Load()
 	next := &memberSnapshot{members: map[string]*member{}, owners: map[string][]*member{}, ownersKnown: true}
 	for i := range all {
 		node := &all[i]
@@ -92,7 +92,7 @@ func (p *Peers) refresh(ctx context.Context) {
 		}
 	}
 	p.setRecipients(&next.self, all)
-	p.view.Store(next)
+	p.memberSnapshot.Store(next)
 	p.stats.Owners.Store(int64(len(next.owners[next.self.Site])))
 	for name, m := range old.members {
 		if next.members[name] == nil {
@@ -105,7 +105,7 @@ func (p *Peers) refresh(ctx context.Context) {
 func (v *memberSnapshot) owner(site, origin string, hash uint64) (name string) {
 	highest := uint64(0)
 	for _, m := range v.owners[site] {
-		if score := xxh3.HashStringSeed(m.name, hash); score >= highest && !m.shouldSkip() && !m.origins.forOrigin(origin).suspended() {
+		if score := xxh3.HashStringSeed(m.name, hash); score >= highest && !m.shouldSkip() && !m.originHealth.forOrigin(origin).suspended() {
 			name, highest = m.name, score
 		}
 	}
@@ -115,21 +115,21 @@ func (v *memberSnapshot) owner(site, origin string, hash uint64) (name string) {
 // KnowsOwners reports whether a miss would go to its owner now. It is false for a moment after a start.
 func (p *Peers) KnowsOwners() bool {
 	_, caughtUp := p.hooks.Purges.Barrier()
-	return caughtUp && p.view.Load().ownersKnown
+	return caughtUp && p.memberSnapshot.Load().ownersKnown
 }
 
 // Owner returns the node of a site that owns the response to r, or "" if the site has no available
 // owner. r must have Scheme, Host, Target and Route set.
 func (p *Peers) Owner(site string, r *message.Request) string {
-	return p.view.Load().owner(site, r.Route.Origin, cache.OwnerHash(r))
+	return p.memberSnapshot.Load().owner(site, r.Route.Origin, cache.OwnerHash(r))
 }
 
 // HasOwners reports whether a site has a serving node that shares its cache.
-func (p *Peers) HasOwners(site string) bool { return len(p.view.Load().owners[site]) > 0 }
+func (p *Peers) HasOwners(site string) bool { return len(p.memberSnapshot.Load().owners[site]) > 0 }
 
 // Next implements cache.Peers.
 func (p *Peers) Next(origin string, from message.Level, hash uint64) cache.Hop {
-	v := p.view.Load()
+	v := p.memberSnapshot.Load()
 	o, known := p.cfg.Load().Origins[origin]
 	if !known || !v.self.SharesCache {
 		return cache.Hop{}
@@ -144,14 +144,14 @@ func (p *Peers) Next(origin string, from message.Level, hash uint64) cache.Hop {
 }
 
 func (m *member) shouldSkip() bool {
-	return m.congested.active() || m.failures.Load() >= failuresMax && time.Since(*m.failedAt.Load()) < skipDuration
+	return m.congested.active() || m.consecutiveFailures.Load() >= failuresMax && time.Since(*m.failedAt.Load()) < skipDuration
 }
 
 // recordFailure records that a request got no timely response. Concurrent requests count once, so that
 // a single pause of a busy node does not move its URLs.
 func (m *member) recordFailure(sent time.Time) {
 	if last := m.failedAt.Load(); (last == nil || !sent.Before(*last)) && m.failedAt.CompareAndSwap(last, new(time.Now())) {
-		m.failures.Add(1)
+		m.consecutiveFailures.Add(1)
 	}
 }
 

@@ -107,16 +107,16 @@ type Stats struct {
 type Peers struct {
 	lowMemory atomic.Bool
 
-	hooks        Hooks
-	log          *slog.Logger
-	server       *cluster.Server
-	cfg          atomic.Pointer[Config]
-	view         atomic.Pointer[memberSnapshot]
-	inboundSlots *semaphore.Weighted
-	checkSlots   *semaphore.Weighted
-	origins      originHealthMap // results of this node's own fetches
-	outbox       outbox
-	stats        Stats
+	hooks           Hooks
+	log             *slog.Logger
+	server          *cluster.Server
+	cfg             atomic.Pointer[Config]
+	memberSnapshot  atomic.Pointer[memberSnapshot]
+	inboundSlots    *semaphore.Weighted
+	checkSlots      *semaphore.Weighted
+	ownOriginHealth originHealthMap // results of this node's own fetches
+	outbox          outbox
+	stats           Stats
 }
 
 // New creates a Peers and registers it with the cluster, which must not be running yet. Sharing starts
@@ -126,7 +126,7 @@ func New(cfg Config, hooks Hooks, log *slog.Logger) *Peers {
 	p.checkSlots = semaphore.NewWeighted(checksMax)
 	p.outbox.wake = make(chan struct{}, 1)
 	p.Apply(cfg)
-	p.view.Store(&memberSnapshot{})
+	p.memberSnapshot.Store(&memberSnapshot{})
 	hooks.Cluster.Handle(kindInvalidations, p.receiveInvalidations)
 	return p
 }
@@ -139,7 +139,7 @@ func (p *Peers) Stats() *Stats { return &p.stats }
 
 // Run serves other nodes and tracks membership until ctx ends.
 func (p *Peers) Run(ctx context.Context) {
-	p.refresh(ctx)
+	p.refreshMembers(ctx)
 	var running sync.WaitGroup
 	running.Go(func() { p.server.Serve(ctx, http.HandlerFunc(p.serve)) })
 	tick := time.NewTicker(refreshInterval)
@@ -148,7 +148,7 @@ func (p *Peers) Run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 		case <-tick.C:
-			p.refresh(ctx)
+			p.refreshMembers(ctx)
 		case <-p.outbox.wake:
 		}
 		p.sendInvalidations()

@@ -81,11 +81,11 @@ func TestFailingOwnerIsSkipped(t *testing.T) {
 func TestPeerResponseIsCachedOnlyInMemory(t *testing.T) {
 	s, requester, owner := startOwnerAndRequester(t, "", serveHello)
 	want := fmt.Sprintf(`^%s; fwd=uri-miss;[^,]*stored, %s; fwd=uri-miss;.*stored; detail=peer$`, owner.name, requester.name)
-	if got := cacheStatusHeader(requester.expect("hello")); !regexp.MustCompile(want).MatchString(got) {
+	if got := cacheStatusHeader(requester.expectBody("hello")); !regexp.MustCompile(want).MatchString(got) {
 		t.Errorf("Cache-Status: %s", got)
 	}
 	for _, n := range []*testNode{requester, requester, owner, owner} {
-		n.expect("hello")
+		n.expectBody("hello")
 	}
 	s.expectFetches(1)
 	requester.expectResults("miss=1")
@@ -98,7 +98,7 @@ func TestShield(t *testing.T) {
 	s := newSite(t, "", serveHello, "fra", "fra", "shield", "")
 	var all sync.WaitGroup
 	for i := range 40 {
-		all.Go(func() { s.nodes[i%4].expect("hello") })
+		all.Go(func() { s.nodes[i%4].expectBody("hello") })
 	}
 	all.Wait()
 	s.expectFetches(1)
@@ -108,7 +108,7 @@ func TestShield(t *testing.T) {
 	}
 	s.purge(false)
 	owner.editMember(s.nodes[2], func(m *cluster.Member) { m.Status = cluster.Dead })
-	owner.expect("hello")
+	owner.expectBody("hello")
 	owner.site.expectFetches(2)
 }
 
@@ -124,34 +124,34 @@ func TestRulesApplyOnceAndSeeTheClient(t *testing.T) {
 	})
 	const want = "/v1/page [192.0.2.7] [192.0.2.7] [192.0.2.66:1]"
 	for range 2 {
-		resp := requester.expect(want, fieldClient+": 192.0.2.66:1", "X-Forwarded-For: 192.0.2.66")
+		resp := requester.expectBody(want, fieldClient+": 192.0.2.66:1", "X-Forwarded-For: 192.0.2.66")
 		if h := resp.Header; resp.StatusCode != 200 || len(h["X-Edge"]) != 1 || h["Cache-Tag"] != nil || h["Surrogate-Control"] != nil {
 			t.Errorf("%s %v", resp.Status, h)
 		}
 	}
 	must(requester.cache.Purges().Purge([]purged.Purge{{Kind: purged.Group, Host: "a.test", Name: "news"}}))
-	requester.expect(want)
+	requester.expectBody(want)
 	requester.expectResults("hit=1 miss=1")
 	s.expectFetches(1)
 
 	s.purge(false)
 	owner.configure("rewrite: {add_prefix: /v1}") // a reload has reached the owner first
-	requester.expect("/v1/page [192.0.2.7] [192.0.2.7] []")
+	requester.expectBody("/v1/page [192.0.2.7] [192.0.2.7] []")
 	requester.expectResults("hit=1 miss=1 mismatch=1")
 }
 
 func TestUnshareableRequestsBypassOwner(t *testing.T) {
 	s, requester, owner := startOwnerAndRequester(t, "rules: [{when: {headers: [X-Alone]}, cache: {share: false}}]", serveHello)
 	for _, field := range []string{"X-Alone: 1", "Authorization: Basic eDp5", "Cache-Control: no-store"} {
-		requester.expect("hello", field)
+		requester.expectBody("hello", field)
 		s.purge(false)
 	}
 	requester.expectResults("")
 	owner.configure("cache: {share: false}")
-	requester.expect("hello")
+	requester.expectBody("hello")
 	s.purge(false)
 	requester.editMember(owner, func(m *cluster.Member) { m.SharesCache = false }) // an older version
-	requester.expect("hello")
+	requester.expectBody("hello")
 	requester.expectResults("refused=1")
 	s.expectFetches(5)
 }
@@ -166,11 +166,11 @@ func TestVariants(t *testing.T) {
 		field := "Accept-Language: " + language
 		for _, n := range []*testNode{owner, requester} {
 			eventually(t, "the body is compressed", func() bool {
-				resp := n.open("GET", path, field, "Accept-Encoding: gzip")
+				resp := n.sendRequest("GET", path, field, "Accept-Encoding: gzip")
 				defer resp.Body.Close()
 				return resp.Header.Get("Content-Encoding") == "gzip"
 			})
-			n.expect(language+text, field)
+			n.expectBody(language+text, field)
 		}
 	}
 	s.expectFetches(2)
@@ -185,7 +185,7 @@ func TestPrivateResponse(t *testing.T) {
 		io.WriteString(w, r.Header.Get("Cookie"))
 	})
 	for i, n := range []*testNode{requester, requester, owner} {
-		n.expect(fmt.Sprint("user=", i), fmt.Sprint("Cookie: user=", i))
+		n.expectBody(fmt.Sprint("user=", i), fmt.Sprint("Cookie: user=", i))
 	}
 	s.expectFetches(3)
 	requester.expectResults("miss=1")
@@ -210,7 +210,7 @@ func TestHintsAndTrailers(t *testing.T) {
 	resp := must(requester.frontendServer.Client().Do(must(http.NewRequestWithContext(ctx, "GET", requester.frontendServer.URL+path, nil))))
 	defer resp.Body.Close()
 	must(io.ReadAll(resp.Body))
-	for _, resp := range []*http.Response{resp, requester.expect("hello")} {
+	for _, resp := range []*http.Response{resp, requester.expectBody("hello")} {
 		if len(resp.Trailer) != 1 || resp.Trailer.Get("X-Sum") != "5" {
 			t.Errorf("trailers: %v", resp.Trailer)
 		}
@@ -226,8 +226,8 @@ func TestNodesDisagreeOnOwner(t *testing.T) {
 	}
 	for range 20 {
 		var both sync.WaitGroup
-		both.Go(func() { a.expect("hello") })
-		both.Go(func() { b.expect("hello") })
+		both.Go(func() { a.expectBody("hello") })
+		both.Go(func() { b.expectBody("hello") })
 		both.Wait()
 		s.purge(false)
 	}
@@ -238,7 +238,7 @@ func TestNodesDisagreeOnOwner(t *testing.T) {
 
 func TestUnresponsiveOwner(t *testing.T) {
 	s, requester, owner := startOwnerAndRequester(t, "", serveHello)
-	fetch := func() { requester.expect("hello"); s.purge(false) }
+	fetch := func() { requester.expectBody("hello"); s.purge(false) }
 	owner.peers.inboundSlots.TryAcquire(inboundRequestsMax)
 	fetch()
 	owner.peers.inboundSlots.Release(inboundRequestsMax)
@@ -250,14 +250,14 @@ func TestUnresponsiveOwner(t *testing.T) {
 	fetch()
 	requester.expectResults("behind=1 slow=2 busy=1")
 	s.expectFetches(4)
-	if m := requester.peers.view.Load().members[owner.name]; m.failures.Load() != 3 || m.fetchesInFlight.Load() != 0 {
-		t.Errorf("%d failures, %d requests open", m.failures.Load(), m.fetchesInFlight.Load())
+	if m := requester.peers.memberSnapshot.Load().members[owner.name]; m.consecutiveFailures.Load() != 3 || m.fetchesInFlight.Load() != 0 {
+		t.Errorf("%d failures, %d requests open", m.consecutiveFailures.Load(), m.fetchesInFlight.Load())
 	}
 }
 
 func TestOriginTimeoutIsNotRepeated(t *testing.T) {
 	_, requester, _ := startOwnerAndRequester(t, "routes: [{path: /page, origin: impatient}]", func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
-	resp := requester.open("GET", path)
+	resp := requester.sendRequest("GET", path)
 	resp.Body.Close()
 	if own := requester.proxy.Stats().FetchErrors.Load(); resp.StatusCode != 504 || own != 0 {
 		t.Errorf("%s after %d fetches of its own", resp.Status, own)
@@ -273,16 +273,16 @@ func TestStaleResponses(t *testing.T) {
 		}
 		w.WriteHeader(http.StatusInternalServerError)
 	})
-	owner.expect("0")
+	owner.expectBody("0")
 	s.purge(true)
 	version.Store(-1)
-	if got := cacheStatusHeader(requester.expect("0")); !strings.HasSuffix(got, "detail=stale-if-error") || requester.store.Stats().Memory.Objects != 0 {
+	if got := cacheStatusHeader(requester.expectBody("0")); !strings.HasSuffix(got, "detail=stale-if-error") || requester.store.Stats().Memory.Objects != 0 {
 		t.Errorf("a stale answer is stored, or not marked: %s", got)
 	}
 	version.Store(1)
-	requester.expect("1") // although the owner would serve its own clients the stale response
+	requester.expectBody("1") // although the owner would serve its own clients the stale response
 	s.purge(true)
-	requester.expect("1")
+	requester.expectBody("1")
 	eventually(t, "both have revalidated", func() bool {
 		return requester.cache.Stats().Freshened.Load() == 1 && owner.cache.Stats().Freshened.Load() == 1
 	})
@@ -292,7 +292,7 @@ func TestStaleResponses(t *testing.T) {
 func TestPeerResponseExpiresWithOwnersCopy(t *testing.T) {
 	_, requester, owner := startOwnerAndRequester(t, "", serveHello)
 	owner.configure("cache: {freshness: [{lifetime: 99s, force: true}]}")
-	if got := cacheStatusHeader(requester.expect("hello")); !regexp.MustCompile(`ttl=\d\d; stored; detail=peer$`).MatchString(got) {
+	if got := cacheStatusHeader(requester.expectBody("hello")); !regexp.MustCompile(`ttl=\d\d; stored; detail=peer$`).MatchString(got) {
 		t.Errorf("Cache-Status: %s", got)
 	}
 }
@@ -311,15 +311,15 @@ func TestUnsafeRequests(t *testing.T) {
 				}
 				fmt.Fprint(w, version.Load())
 			})
-			owner.expect("0")
+			owner.expectBody("0")
 			requester.failSends.Store(true)
 			version.Store(1)
-			requester.open("POST", posted).Body.Close()
-			requester.expect("1")
-			owner.expect("0")
+			requester.sendRequest("POST", posted).Body.Close()
+			requester.expectBody("1")
+			owner.expectBody("0")
 			requester.failSends.Store(false)
 			eventually(t, "the owner is told", func() bool {
-				resp := owner.open("GET", path)
+				resp := owner.sendRequest("GET", path)
 				defer resp.Body.Close()
 				return string(must(io.ReadAll(resp.Body))) == "1"
 			})
@@ -331,7 +331,7 @@ func TestLargePeerResponseIsStoredOnDiskWhenReused(t *testing.T) {
 	body := randomString(1<<20 + 1)
 	s, requester, _ := startOwnerAndRequester(t, "", serveFile(`"1"`, body))
 	for i, want := range []int{0, 0, 1, 1} {
-		if requester.expect(body); requester.objectsOnDisk() != want {
+		if requester.expectBody(body); requester.objectsOnDisk() != want {
 			t.Errorf("request %d: %d objects on disk", i+1, requester.objectsOnDisk())
 		}
 	}
@@ -343,16 +343,16 @@ func TestSlices(t *testing.T) {
 	body := strings.Repeat(randomString(1<<20+1), 40)
 	s := newSite(t, "", serveFile(`"1"`, body), "fra", "fra", "fra")
 	for _, n := range s.nodes {
-		n.expect(body[38<<20:][:10], fmt.Sprintf("Range: bytes=%d-%d", 38<<20, 38<<20+9))
+		n.expectBody(body[38<<20:][:10], fmt.Sprintf("Range: bytes=%d-%d", 38<<20, 38<<20+9))
 	}
 	s.expectFetches(1)
 	s.purge(false)
-	s.nodes[0].expect(body)
+	s.nodes[0].expectBody(body)
 	first := s.originFetches()
 	if t.Logf("ranges at the origin: %q", first); len(first) > 10 {
 		t.Error("slices are fetched one by one")
 	}
-	s.nodes[1].expect(body)
+	s.nodes[1].expectBody(body)
 	s.expectFetches(len(first))
 	if n := s.nodes[1].peerRequestCount(); n > 4 { // the first range, the first slice and two runs
 		t.Errorf("%d requests to other nodes", n)
@@ -387,7 +387,7 @@ func TestInterruptedBody(t *testing.T) {
 				io.WriteString(w, body[:50_000])
 				<-r.Context().Done()
 			})
-			resp := requester.open("GET", path)
+			resp := requester.sendRequest("GET", path)
 			defer resp.Body.Close()
 			if tt.silent {
 				requester.editMember(owner, func(m *cluster.Member) { m.Status = cluster.Suspect })
@@ -414,9 +414,9 @@ func TestMalformedMessages(t *testing.T) {
 		{fieldLevel, "0", 400}, {fieldLevel, "257", 400}, {fieldProto, "9", 400}, {fieldPurges, "?", 400}, {fieldEncodedHeader, "no colon", 400},
 		{fieldKey, "another", 409}, {fieldTarget, "", 409}, {fieldHost, "", 409}, {"Edge-Of-A-Later-Version", "1", 200},
 	} {
-		req := cluster.Request{Method: "GET", Header: encodeRequest(q, digest(cache.ShareKey(&q.Request), Origin{}), []byte(requester.name))}
+		req := cluster.Request{Method: "GET", Header: encodeRequest(q, shareKeyDigest(cache.ShareKey(&q.Request), Origin{}), []byte(requester.name))}
 		req.Header.Set(tt.field, tt.value)
-		err := requester.peers.view.Load().members[owner.name].client.Call(t.Context(), owner.name, req, nil)
+		err := requester.peers.memberSnapshot.Load().members[owner.name].client.Call(t.Context(), owner.name, req, nil)
 		if refused, ok := errors.AsType[*cluster.StatusError](err); !(ok && refused.Status == tt.status || err == nil && tt.status == 200) {
 			t.Errorf("%s: %s gives %v, want status %d", tt.field, tt.value, err, tt.status)
 		}
@@ -424,6 +424,6 @@ func TestMalformedMessages(t *testing.T) {
 	for _, msg := range []string{"\x01", "\x01\x09short", "\x03\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01", "\x09\x12http://a.test/page"} {
 		owner.peers.receiveInvalidations(requester.name, []byte(msg))
 	}
-	owner.expect("hello")
+	owner.expectBody("hello")
 	s.expectFetches(1)
 }

@@ -52,7 +52,7 @@ func (n *testNode) peerRequestCount() (count uint64) {
 func TestShieldSendsALargeFileInOneResponse(t *testing.T) {
 	body := strings.Repeat(randomString(1<<20+1), 34)
 	s := newSite(t, "", serveFile(`"1"`, body), "fra", "shield")
-	s.nodes[0].expect(body)
+	s.nodes[0].expectBody(body)
 	s.expectFetches(1)
 	s.nodes[0].expectResults("miss=1")
 }
@@ -60,9 +60,9 @@ func TestShieldSendsALargeFileInOneResponse(t *testing.T) {
 func TestOwnerSendsARangeInOneResponse(t *testing.T) {
 	body := strings.Repeat(randomString(1<<20+1), 12)
 	s, requester, owner := startOwnerAndRequester(t, "", serveFile(`"1"`, body))
-	owner.expect(body[:4<<20], "Range: bytes=0-4194303")
-	requester.expect(body[1:3<<20], "Range: bytes=1-3145727") // without a manifest
-	requester.expect(body[3<<20:], "Range: bytes=3145728-")   // the owner has only the first slice
+	owner.expectBody(body[:4<<20], "Range: bytes=0-4194303")
+	requester.expectBody(body[1:3<<20], "Range: bytes=1-3145727") // without a manifest
+	requester.expectBody(body[3<<20:], "Range: bytes=3145728-")   // the owner has only the first slice
 	requester.expectResults("hit=1 miss=1")
 	s.expectFetches(2)
 }
@@ -71,8 +71,8 @@ func TestOwnerSendsARangeInOneResponse(t *testing.T) {
 func TestInterruptedSliceRunResumesAtOwner(t *testing.T) {
 	body := strings.Repeat(randomString(1<<20+1), 24)
 	s, requester, owner := startOwnerAndRequester(t, "", serveFile(`"1"`, body))
-	owner.expect(body[1:], "Range: bytes=1-")
-	resp := requester.open("GET", path, "Range: bytes=1-")
+	owner.expectBody(body[1:], "Range: bytes=1-")
+	resp := requester.sendRequest("GET", path, "Range: bytes=1-")
 	defer resp.Body.Close()
 	if _, err := io.CopyN(io.Discard, resp.Body, 1<<20); err != nil { // the first slice would resume from the origin
 		t.Fatal(err)

@@ -32,7 +32,7 @@ func (p *Peers) serve(rw http.ResponseWriter, hr *http.Request) {
 	switch {
 	case err != nil:
 		http.Error(rw, err.Error(), http.StatusBadRequest)
-	case !p.view.Load().self.SharesCache || !p.match(q):
+	case !p.memberSnapshot.Load().self.SharesCache || !p.matchRoute(q):
 		w.Refuse(refusedMismatch)
 	case !p.awaitPurges(hr, barrier, w):
 		w.Refuse(refusedPurgeLag)
@@ -43,7 +43,7 @@ func (p *Peers) serve(rw http.ResponseWriter, hr *http.Request) {
 
 // match sets q.Route by this node's rules, and reports whether the key and origin equal those of the
 // requesting node.
-func (p *Peers) match(q *cache.PeerRequest) bool {
+func (p *Peers) matchRoute(q *cache.PeerRequest) bool {
 	rt, err := p.hooks.Match(q.Host, q.Target)
 	if err != nil {
 		return false
@@ -56,7 +56,7 @@ func (p *Peers) match(q *cache.PeerRequest) bool {
 		return false
 	}
 	origin, known := p.cfg.Load().Origins[q.Route.Origin]
-	return known && digest(cache.ShareKey(&q.Request), origin) == q.Key
+	return known && shareKeyDigest(cache.ShareKey(&q.Request), origin) == q.Key
 }
 
 func (p *Peers) awaitPurges(hr *http.Request, barrier []byte, w *writer) bool {

@@ -67,12 +67,12 @@ func eventually(t *testing.T, what string, ok func() bool) {
 }
 
 type site struct {
-	t     *testing.T
-	url   string // the origin's URL
-	nodes []*testNode
+	t         *testing.T
+	originURL string // the origin's URL
+	nodes     []*testNode
 
-	mu     sync.Mutex
-	ranges []string // the Range of each GET at the origin
+	mu                 sync.Mutex
+	originRangeHeaders []string // the Range of each GET at the origin
 }
 
 type testNode struct {
@@ -133,14 +133,14 @@ func newSite(t *testing.T, host string, handler http.HandlerFunc, sites ...strin
 	originServer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodGet {
 			s.mu.Lock()
-			s.ranges = append(s.ranges, r.Header.Get("Range"))
+			s.originRangeHeaders = append(s.originRangeHeaders, r.Header.Get("Range"))
 			s.mu.Unlock()
 		}
 		w.Header().Set("Cache-Control", "max-age=600")
 		handler(w, r)
 	}))
 	t.Cleanup(originServer.Close)
-	s.url = originServer.URL
+	s.originURL = originServer.URL
 	for i := range sites {
 		n := &testNode{site: s, name: string(rune('a' + i))}
 		var members []cluster.Member
@@ -151,7 +151,7 @@ func newSite(t *testing.T, host string, handler http.HandlerFunc, sites ...strin
 		n.start(n.configure(host))
 		s.nodes = append(s.nodes, n)
 		for _, n := range s.nodes {
-			eventually(t, "all have joined", func() bool { return n.liveMembers() == i+1 && n.peers.view.Load().self.SharesCache })
+			eventually(t, "all have joined", func() bool { return n.liveMembers() == i+1 && n.peers.memberSnapshot.Load().self.SharesCache })
 		}
 	}
 	return s
@@ -187,7 +187,7 @@ store: {memory: {bytes: 256MiB}, disk: [{path: %q, bytes: 512MiB}]}
 cluster: {listen: "127.0.0.1:0", secrets: [a secret of this test], preset: wan}
 origins: {o: {url: %q}, impatient: {url: %[4]q, header_timeout: 1ms}}
 hosts: [{names: ["*"], origin: o, %s}]
-`, n.name, dir, dir+"/cache", n.site.url, host), func(string) (string, bool) { return "", false }))
+`, n.name, dir, dir+"/cache", n.site.originURL, host), func(string) (string, bool) { return "", false }))
 	n.table.Store(must(route.NewTable(cfg.Hosts)))
 	return cfg
 }
@@ -259,13 +259,13 @@ func (n *testNode) editMember(other *testNode, change func(*cluster.Member)) {
 	change(&members[other.name[0]-'a'])
 	n.memberView.Store(&members)
 	for range 2 { // the first refresh may have started before the change
-		before := n.peers.view.Load()
-		eventually(n.site.t, "a new view", func() bool { return n.peers.view.Load() != before })
+		before := n.peers.memberSnapshot.Load()
+		eventually(n.site.t, "a new view", func() bool { return n.peers.memberSnapshot.Load() != before })
 	}
 }
 
 // open sends a request with fields written as "Name: value".
-func (n *testNode) open(method, target string, fields ...string) *http.Response {
+func (n *testNode) sendRequest(method, target string, fields ...string) *http.Response {
 	req := must(http.NewRequest(method, n.frontendServer.URL+target, nil))
 	for _, f := range fields {
 		name, value, _ := strings.Cut(f, ": ")
@@ -275,9 +275,9 @@ func (n *testNode) open(method, target string, fields ...string) *http.Response 
 }
 
 // expect gets path and checks the body.
-func (n *testNode) expect(want string, fields ...string) *http.Response {
+func (n *testNode) expectBody(want string, fields ...string) *http.Response {
 	n.site.t.Helper()
-	resp := n.open("GET", path, fields...)
+	resp := n.sendRequest("GET", path, fields...)
 	defer resp.Body.Close()
 	if body, err := io.ReadAll(resp.Body); err != nil || string(body) != want {
 		n.site.t.Errorf("%s answers %s, %d bytes %.40q, %v; want %d bytes %.40q (%s)", n.name, resp.Status, len(body), body, err, len(want), want, cacheStatusHeader(resp))
@@ -292,7 +292,7 @@ func cacheStatusHeader(resp *http.Response) string {
 func (s *site) originFetches() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return append([]string(nil), s.ranges...)
+	return append([]string(nil), s.originRangeHeaders...)
 }
 
 func (s *site) expectFetches(want int) {

@@ -89,7 +89,7 @@ func (p *Peers) watchSpeed(t *transfer, m *member, q *cache.PeerRequest, resp *c
 			m.congested.extend(congestedDuration)
 		case complete && resp.FreshFor > 0 && !m.speedCheckCooldown.active():
 			m.speedCheckCooldown.extend(recheckIntervalAfterFailure)
-			p.check(m, q, func(bool) {})
+			p.checkInBackground(m, q, func(bool) {})
 		}
 	}
 }

@@ -63,27 +63,27 @@ type pendingList struct {
 // collector gathers a job's URLs without duplicates.
 type collector struct {
 	*Job
-	seen  map[entry]bool
-	lists []pendingList
-	urls  []string
-	bytes unit.Bytes
+	seen         map[entry]bool
+	pendingLists []pendingList
+	urls         []string
+	urlBytes     unit.Bytes
 }
 
 // collect returns the job's URLs. It cancels the job if there are too many.
-func (j *Job) collect(ctx context.Context) []string {
+func (j *Job) collectURLs(ctx context.Context) []string {
 	c := collector{Job: j, seen: map[entry]bool{}}
 	for k, urls := range [][]string{kindFile: j.request.URLs, kindSitemap: j.request.Sitemaps, kindPlaylist: j.request.Playlists} {
 		for _, url := range urls {
 			c.add(ctx, source{}, entry{kind(k), url})
 		}
 	}
-	for i := 0; i < len(c.lists) && ctx.Err() == nil; i++ {
-		if err := c.expand(ctx, c.lists[i]); err != nil && ctx.Err() == nil {
-			j.fail(Failure{URL: c.lists[i].url, Reason: err.Error()})
+	for i := 0; i < len(c.pendingLists) && ctx.Err() == nil; i++ {
+		if err := c.expandList(ctx, c.pendingLists[i]); err != nil && ctx.Err() == nil {
+			j.recordFailure(Failure{URL: c.pendingLists[i].url, Reason: err.Error()})
 		}
 	}
 	if len(c.urls) == 0 && ctx.Err() == nil && j.Receipt().Failed == 0 { // an index of empty sitemaps
-		j.fail(Failure{URL: c.lists[0].url, Reason: errEmptyList.Error()})
+		j.recordFailure(Failure{URL: c.pendingLists[0].url, Reason: errEmptyList.Error()})
 	}
 	return c.urls
 }
@@ -96,25 +96,25 @@ func (c *collector) add(ctx context.Context, from source, found entry) {
 	url, err := c.resolve(from.url, found.url)
 	switch e := (entry{found.kind, url}); {
 	case err != nil:
-		c.fail(Failure{URL: found.url, Reason: err.Error()})
+		c.recordFailure(Failure{URL: found.url, Reason: err.Error()})
 	case c.seen[e]:
-	case e.kind != kindFile && len(c.lists) == listsMax:
-		c.cancel(c.p.countLimitError(errTooManyLists))
+	case e.kind != kindFile && len(c.pendingLists) == listsMax:
+		c.cancel(c.preloader.countLimitError(errTooManyLists))
 	case e.kind != kindFile:
-		c.seen[e], c.lists = true, append(c.lists, pendingList{e, from})
-	case len(c.urls) == urlsMax || c.bytes > allURLBytesMax:
-		c.cancel(c.p.countLimitError(errTooManyURLs))
+		c.seen[e], c.pendingLists = true, append(c.pendingLists, pendingList{e, from})
+	case len(c.urls) == urlsMax || c.urlBytes > allURLBytesMax:
+		c.cancel(c.preloader.countLimitError(errTooManyURLs))
 	default:
-		c.seen[e], c.urls, c.bytes = true, append(c.urls, url), c.bytes+unit.Bytes(len(url))
+		c.seen[e], c.urls, c.urlBytes = true, append(c.urls, url), c.urlBytes+unit.Bytes(len(url))
 		c.update(func() { c.receipt.URLs++ })
 	}
 }
 
 // expand fetches a list, following redirects, and adds its entries.
-func (c *collector) expand(ctx context.Context, l pendingList) error {
+func (c *collector) expandList(ctx context.Context, l pendingList) error {
 	url := l.url
 	for range redirectsMax + 1 {
-		text, err := c.read(ctx, url)
+		text, err := c.fetchList(ctx, url)
 		if to, ok := errors.AsType[redirectError](err); ok {
 			if url, err = c.resolve(url, string(to)); err != nil {
 				return fmt.Errorf("%w: %w", to, err)
@@ -148,15 +148,15 @@ func (c *collector) parse(ctx context.Context, l pendingList, url, text string) 
 }
 
 // read fetches a list from its origin, since a cached copy may be outdated.
-func (c *collector) read(ctx context.Context, url string) (string, error) {
+func (c *collector) fetchList(ctx context.Context, url string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	fields := slices.DeleteFunc(slices.Clone(c.fields), func(f message.Field) bool { return f.Name == "accept-encoding" })
-	r, err := c.p.newRequest(task{url, append(fields, message.Field{Name: "accept-encoding", Value: "gzip"})})
+	fields := slices.DeleteFunc(slices.Clone(c.headerFields), func(f message.Field) bool { return f.Name == "accept-encoding" })
+	r, err := c.preloader.newRequest(task{url, append(fields, message.Field{Name: "accept-encoding", Value: "gzip"})})
 	if err != nil {
 		return "", err
 	}
-	resp, err := c.p.cfg.Cache.FetchUncached(ctx, r)
+	resp, err := c.preloader.cfg.Cache.FetchUncached(ctx, r)
 	if err != nil {
 		return "", err
 	}

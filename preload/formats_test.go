@@ -50,7 +50,7 @@ func TestListSeparators(t *testing.T) {
 
 func TestSitemapEncodings(t *testing.T) {
 	withFixture(t, func(b *fixture) {
-		b.lists = map[string]string{
+		b.listBodies = map[string]string{
 			"/":       sitemapIndex("/latin", "/sjis", "/broken"),
 			"/latin":  "<?xml version='1.0' encoding='ISO-8859-1'?><urlset><url><loc>/\xfc</loc></url></urlset>",
 			"/sjis":   "<?xml version='1.0' encoding='Shift_JIS'?><urlset><url><loc>/\x82\xa0</loc></url></urlset>",
@@ -62,7 +62,7 @@ func TestSitemapEncodings(t *testing.T) {
 
 func TestEmptyPreloadFails(t *testing.T) {
 	withFixture(t, func(b *fixture) {
-		b.lists = map[string]string{
+		b.listBodies = map[string]string{
 			"/empty": "<urlset/>", "/text": "# none", "/index": sitemapIndex("/empty", "/index"), "/film": "#EXTM3U",
 			"/mixed": sitemapIndex("/empty", "/one", "/bare"), "/one": "https://a.test/1", "/bare": "<urlset><url>/2</url></urlset>",
 		}
@@ -77,7 +77,7 @@ func TestEmptyPreloadFails(t *testing.T) {
 func TestPlaylistVariables(t *testing.T) {
 	const define = "\n#EXT-X-DEFINE:"
 	withFixture(t, func(b *fixture) {
-		b.lists = map[string]string{
+		b.listBodies = map[string]string{
 			"/main?t=a%2Fb": "#EXTM3U" + define + `NAME="q",VALUE="hd"` + define + `QUERYPARAM="t"` + "\n#EXT-X-STREAM-INF:\n{$q}",
 			"/hd":           "#EXTM3U" + define + `IMPORT="t"` + "\n#EXT-X-MAP:URI=\"{$t}/init\"\n1.ts?t={$t}\n{$q}.ts",
 		}

@@ -65,12 +65,12 @@ type Failure struct {
 
 // Job is one preload.
 type Job struct {
-	p           *Preloader
-	request     Request
-	fields      []message.Field
-	hostAllowed func(host string) bool
-	cancel      context.CancelCauseFunc
-	done        chan struct{}
+	preloader    *Preloader
+	request      Request
+	headerFields []message.Field
+	hostAllowed  func(host string) bool
+	cancel       context.CancelCauseFunc
+	done         chan struct{}
 
 	mu      sync.Mutex
 	receipt Receipt
@@ -104,7 +104,7 @@ func (j *Job) run(ctx context.Context) {
 	defer close(j.done)
 	defer j.cancel(nil)
 	r := &j.receipt
-	if urls := j.collect(ctx); ctx.Err() == nil {
+	if urls := j.collectURLs(ctx); ctx.Err() == nil {
 		j.update(func() { r.State = Fetching })
 		var sites sync.WaitGroup
 		for i := range r.Sites {
@@ -114,7 +114,7 @@ func (j *Job) run(ctx context.Context) {
 	}
 	j.request = Request{} // free the URLs; only the receipt is kept
 	j.update(func() {
-		j.p.stats.Running.Add(-1)
+		j.preloader.stats.Running.Add(-1)
 		r.State, r.Finished = Done, time.Now().UTC()
 		if err := context.Cause(ctx); err != nil {
 			r.State, r.Error = Stopped, err.Error()
@@ -124,8 +124,8 @@ func (j *Job) run(ctx context.Context) {
 	})
 }
 
-func (j *Job) fail(f Failure) {
-	j.p.stats.Failed.Add(1)
+func (j *Job) recordFailure(f Failure) {
+	j.preloader.stats.Failed.Add(1)
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if j.receipt.Failed++; j.receipt.Failed <= failuresMax {

@@ -115,7 +115,7 @@ func (p *Preloader) Run(ctx context.Context) error {
 // Start starts a job. allowed reports whether the actor may preload a host. Errors other than ErrBusy
 // and ErrForbidden describe an invalid request, unless the node is stopping.
 func (p *Preloader) Start(q Request, actor string, allowed func(host string) bool) (*Job, error) {
-	j := &Job{p: p, request: q, hostAllowed: allowed, done: make(chan struct{})}
+	j := &Job{preloader: p, request: q, hostAllowed: allowed, done: make(chan struct{})}
 	j.receipt = Receipt{ID: rand.Text(), Actor: actor, State: Reading, Started: time.Now().UTC(), Failures: []Failure{}}
 	if err := j.validate(); err != nil {
 		return nil, err

@@ -25,12 +25,12 @@ import (
 // fixture is a single node with a fake cache, in which every response has 10 bytes.
 type fixture struct {
 	*Preloader
-	t      *testing.T
-	lists  map[string]string // bodies by target; the prefix "->" marks a redirect
-	result func(target string) cache.Preloaded
+	t          *testing.T
+	listBodies map[string]string // bodies by target; the prefix "->" marks a redirect
+	resultFor  func(target string) cache.Preloaded
 
-	mu     sync.Mutex
-	loaded []string
+	mu            sync.Mutex
+	loadedTargets []string
 }
 
 func withFixture(t *testing.T, test func(*fixture)) {
@@ -42,7 +42,7 @@ func withFixture(t *testing.T, test func(*fixture)) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		b := &fixture{t: t, result: func(string) cache.Preloaded { return cache.Preloaded{} }}
+		b := &fixture{t: t, resultFor: func(string) cache.Preloaded { return cache.Preloaded{} }}
 		b.Preloader = New(Config{
 			Self: "a", Cache: b, Match: table.Match, Capacity: func() int64 { return 10_000 },
 			Nodes: func() []Node { return []Node{{Name: "a", Site: "fra", Serving: true}, {Name: "b", Site: "down"}} },
@@ -57,14 +57,14 @@ func withFixture(t *testing.T, test func(*fixture)) {
 
 func (b *fixture) Preload(_ context.Context, r *message.Request, progress func(int64)) cache.Preloaded {
 	b.mu.Lock()
-	b.loaded = append(b.loaded, r.Target)
+	b.loadedTargets = append(b.loadedTargets, r.Target)
 	b.mu.Unlock()
 	progress(10)
-	return b.result(r.Target)
+	return b.resultFor(r.Target)
 }
 
 func (b *fixture) FetchUncached(_ context.Context, r *message.Request) (*http.Response, error) {
-	text, found := b.lists[r.Target]
+	text, found := b.listBodies[r.Target]
 	resp := &http.Response{StatusCode: 200, Body: io.NopCloser(strings.NewReader(text))}
 	if to, ok := strings.CutPrefix(text, "->"); ok {
 		resp.StatusCode, resp.Header = 301, http.Header{"Location": {to}}
@@ -83,7 +83,7 @@ func (b *fixture) start(q Request) (*Job, error) {
 
 func (b *fixture) runJob(q Request) Receipt {
 	b.t.Helper()
-	b.loaded = nil
+	b.loadedTargets = nil
 	job, err := b.start(q)
 	if err != nil {
 		b.t.Fatal(err)
@@ -98,7 +98,7 @@ func (b *fixture) checkReceipt(r Receipt, loaded string, failures ...string) {
 	for _, f := range r.Failures {
 		got = append(got, f.URL+": "+f.Reason)
 	}
-	if diff := cmp.Diff(failures, got) + cmp.Diff(loaded, strings.Join(b.loaded, " ")); diff != "" || r.State != Done {
+	if diff := cmp.Diff(failures, got) + cmp.Diff(loaded, strings.Join(b.loadedTargets, " ")); diff != "" || r.State != Done {
 		b.t.Errorf("%s\n%s", r.State, diff)
 	}
 }
@@ -124,7 +124,7 @@ func sitemapIndex(urls ...string) string {
 
 func TestSitemaps(t *testing.T) {
 	withFixture(t, func(b *fixture) {
-		b.lists = map[string]string{
+		b.listBodies = map[string]string{
 			"/sitemap.xml": "->index.xml",
 			"/index.xml":   sitemapIndex("/pages.xml.gz", "/list.txt", "/missing", "/page", "/loop", "/away", "/cut", "/index.xml"),
 			"/pages.xml.gz": gzipText(gzipText("\uFEFF\r\n" + `<?xml version="1.0" encoding="ISO-8859-1"?><urlset xmlns="urn:sitemap">
@@ -152,7 +152,7 @@ func TestSitemaps(t *testing.T) {
 
 func TestPlaylists(t *testing.T) {
 	withFixture(t, func(b *fixture) {
-		b.lists = map[string]string{
+		b.listBodies = map[string]string{
 			"/f/main?v=1": "#EXTM3U\n#EXT-X-MEDIA:NAME=\"a,URI=\",URI=\"de\",X=1\n#EXT-X-MEDIA:TYPE=CLOSED-CAPTIONS\n" +
 				"#EXT-X-STREAM-INF:BANDWIDTH=1\n\nhd/list\n#EXT-X-I-FRAME-STREAM-INF:URI=\"/dash\"",
 			"/f/de":      "#EXTM3U\r\n#EXT-X-BYTERANGE:9@0\r\nde.aac\r\n#EXT-X-BYTERANGE:9@9\r\nde.aac\r\n",
@@ -169,7 +169,7 @@ func TestRateAndConcurrency(t *testing.T) {
 		if r := b.runJob(Request{URLs: numberedURLs(41), Rate: 4}); r.Finished.Sub(r.Started) != 10*time.Second || r.Sites[0].Stored != 41 {
 			b.t.Errorf("%+v", r)
 		}
-		b.result = func(string) cache.Preloaded { time.Sleep(time.Minute); return cache.Preloaded{Cached: true} }
+		b.resultFor = func(string) cache.Preloaded { time.Sleep(time.Minute); return cache.Preloaded{Cached: true} }
 		if r := b.runJob(Request{URLs: numberedURLs(33)}); r.Finished.Sub(r.Started) != 3*time.Minute || r.Sites[0].Cached != 33 {
 			b.t.Errorf("%+v", r)
 		}
@@ -179,7 +179,7 @@ func TestRateAndConcurrency(t *testing.T) {
 func TestRetryAfterPausesTheSite(t *testing.T) {
 	withFixture(t, func(b *fixture) {
 		begin := time.Now()
-		b.result = func(target string) cache.Preloaded {
+		b.resultFor = func(target string) cache.Preloaded {
 			if target == "/0" {
 				return cache.Preloaded{Failure: "status 503", Retry: true, RetryAfter: time.Hour}
 			}
@@ -189,7 +189,7 @@ func TestRetryAfterPausesTheSite(t *testing.T) {
 			return cache.Preloaded{}
 		}
 		r := b.runJob(Request{URLs: numberedURLs(2)})
-		slices.Sort(b.loaded)
+		slices.Sort(b.loadedTargets)
 		b.checkReceipt(r, "/0 /0 /0 /1", "https://a.test/0: status 503")
 	})
 }
@@ -207,11 +207,11 @@ func TestSitesStopWithoutNodesOrAtByteLimit(t *testing.T) {
 
 func TestLimits(t *testing.T) {
 	withFixture(t, func(b *fixture) {
-		b.lists = map[string]string{"/index": sitemapIndex(numberedURLs(listsMax)...)}
+		b.listBodies = map[string]string{"/index": sitemapIndex(numberedURLs(listsMax)...)}
 		if r := b.runJob(Request{Sitemaps: []string{"https://a.test/index"}}); r.Error != errTooManyLists.Error() {
 			b.t.Errorf("%+v", r)
 		}
-		b.result = func(string) cache.Preloaded { return cache.Preloaded{Failure: "no"} }
+		b.resultFor = func(string) cache.Preloaded { return cache.Preloaded{Failure: "no"} }
 		if r := b.runJob(Request{URLs: numberedURLs(150)}); r.Failed != 150 || len(r.Failures) != failuresMax {
 			b.t.Errorf("%d failed, %d named", r.Failed, len(r.Failures))
 		}

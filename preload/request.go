@@ -49,7 +49,7 @@ func (j *Job) validate() (err error) {
 	case len(all) == 0:
 		return errors.New("specify URLs, sitemaps or playlists")
 	case len(all) > urlsMax:
-		return j.p.countLimitError(errTooManyURLs)
+		return j.preloader.countLimitError(errTooManyURLs)
 	case q.Rate != 0 && q.Rate < rateMin:
 		return fmt.Errorf("the rate must be at least %v", rateMin)
 	case q.MaxBytes < 0:
@@ -63,10 +63,10 @@ func (j *Job) validate() (err error) {
 			return fmt.Errorf("%.200q: a preload has no wildcards: list the URLs, or name a sitemap", text)
 		}
 	}
-	if j.fields, err = requestFields(q.Headers); err != nil {
+	if j.headerFields, err = requestFields(q.Headers); err != nil {
 		return err
 	}
-	j.receipt.Sites, err = chooseSites(j.p.cfg.Nodes(), q.Sites)
+	j.receipt.Sites, err = chooseSites(j.preloader.cfg.Nodes(), q.Sites)
 	return err
 }
 
@@ -123,7 +123,7 @@ func (j *Job) resolve(base, reference string) (string, error) {
 	if !j.hostAllowed(r.Host) {
 		return "", ErrForbidden
 	}
-	if _, err := j.p.cfg.Match(r.Host, r.Target); errors.Is(err, route.ErrNoHost) {
+	if _, err := j.preloader.cfg.Match(r.Host, r.Target); errors.Is(err, route.ErrNoHost) {
 		return "", errors.New("this host is not served here")
 	}
 	return r.Scheme + "://" + r.Host + r.Target, nil

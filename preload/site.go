@@ -62,8 +62,8 @@ func (s *siteRun) run(job context.Context, urls []string) {
 
 // nodes returns the site's serving nodes that must store a URL: its owner, and the nodes that do not
 // share. If owner is "", all must.
-func (s *siteRun) nodes(owner string) (names []string) {
-	for _, n := range s.p.cfg.Nodes() {
+func (s *siteRun) targetNodes(owner string) (names []string) {
+	for _, n := range s.preloader.cfg.Nodes() {
 		ownCopy := (owner == "" || !n.SharesCache) && !slices.Contains(s.skippedNodes, n.Name)
 		if n.Site == s.site.Name && n.Serving && (n.Name == owner || ownCopy) {
 			names = append(names, n.Name)
@@ -75,11 +75,11 @@ func (s *siteRun) nodes(owner string) (names []string) {
 // capacity returns the total store size of the site's nodes. A node that does not respond, such as one
 // running an older release, is skipped and counts as one failure rather than one per URL.
 func (s *siteRun) capacity(ctx context.Context) (sum int64) {
-	for _, node := range s.nodes("") {
-		bytes, err := s.p.capacityOf(ctx, node)
+	for _, node := range s.targetNodes("") {
+		bytes, err := s.preloader.capacityOf(ctx, node)
 		if sum += bytes; err != nil && ctx.Err() == nil {
 			s.skippedNodes = append(s.skippedNodes, node)
-			s.fail(Failure{Site: s.site.Name, Node: node, Reason: err.Error()})
+			s.recordFailure(Failure{Site: s.site.Name, Node: node, Reason: err.Error()})
 		}
 	}
 	return sum
@@ -99,26 +99,26 @@ func (s *siteRun) load(ctx context.Context, url string) {
 	case result.Failure != "" && ctx.Err() != nil: // canceled, which is not a failure
 	case result.Failure != "":
 		s.update(func() { s.site.Failed++ })
-		s.fail(Failure{url, s.site.Name, node, result.Failure})
+		s.recordFailure(Failure{url, s.site.Name, node, result.Failure})
 	case result.Cached:
-		s.p.stats.Cached.Add(1)
+		s.preloader.stats.Cached.Add(1)
 		s.update(func() { s.site.Cached++ })
 	default:
-		s.p.stats.Stored.Add(1)
+		s.preloader.stats.Stored.Add(1)
 		s.update(func() { s.site.Stored++ })
 	}
 }
 
 // loadOnce loads a URL on each node that must store it, and returns the worst result.
 func (s *siteRun) loadOnce(ctx context.Context, url string) (worst cache.Preloaded, worstNode string) {
-	t := task{url, s.fields}
-	r, err := s.p.newRequest(t)
+	t := task{url, s.headerFields}
+	r, err := s.preloader.newRequest(t)
 	if err != nil {
 		return cache.Preloaded{Failure: err.Error()}, ""
 	}
 	worst = cache.Preloaded{Failure: errNoNode.Error(), Retry: true}
-	for i, node := range s.nodes(s.p.cfg.Owner(s.site.Name, r)) {
-		if result := s.p.loadOnNode(ctx, node, t, s.addBytes); i == 0 || worst.Failure == "" && !result.Cached {
+	for i, node := range s.targetNodes(s.preloader.cfg.Owner(s.site.Name, r)) {
+		if result := s.preloader.loadOnNode(ctx, node, t, s.addBytes); i == 0 || worst.Failure == "" && !result.Cached {
 			worst, worstNode = result, node
 		}
 	}
@@ -127,28 +127,28 @@ func (s *siteRun) loadOnce(ctx context.Context, url string) (worst cache.Preload
 
 // addBytes counts fetched bytes, and stops the site when they exceed its limit.
 func (s *siteRun) addBytes(n int64) {
-	s.p.stats.Bytes.Add(uint64(n))
+	s.preloader.stats.Bytes.Add(uint64(n))
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.site.Bytes += n; s.site.Bytes > s.maxBytes && s.site.Bytes-n <= s.maxBytes {
-		s.stop(s.p.countLimitError(fmt.Errorf("byte limit of %s reached", unit.Bytes(s.maxBytes))))
+		s.stop(s.preloader.countLimitError(fmt.Errorf("byte limit of %s reached", unit.Bytes(s.maxBytes))))
 	}
 }
 
 // pacer is a rate limiter that admits one caller per interval.
 type pacer struct {
-	interval time.Duration
-	mu       sync.Mutex
-	next     time.Time
+	interval      time.Duration
+	mu            sync.Mutex
+	nextAllowedAt time.Time
 }
 
 // wait blocks until the caller may proceed. It returns false if ctx ends first.
 func (p *pacer) wait(ctx context.Context) bool {
 	for {
 		p.mu.Lock()
-		left := time.Until(p.next)
+		left := time.Until(p.nextAllowedAt)
 		if left <= 0 {
-			p.next = time.Now().Add(p.interval)
+			p.nextAllowedAt = time.Now().Add(p.interval)
 		}
 		p.mu.Unlock()
 		if left <= 0 || !sleep(ctx, left) {
@@ -161,8 +161,8 @@ func (p *pacer) wait(ctx context.Context) bool {
 func (p *pacer) pause(d time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if until := time.Now().Add(d); until.After(p.next) {
-		p.next = until
+	if until := time.Now().Add(d); until.After(p.nextAllowedAt) {
+		p.nextAllowedAt = until
 	}
 }
 

@@ -50,8 +50,8 @@ func (m *machine) archiveOldest() {
 // activePosition encodes the full position for peers of earlier releases. It lists only active logs.
 func (m *machine) activePosition() []byte {
 	m.archiveOldest()
-	msg := m.position(sortedLogs(m.logs, func(log Incarnation, t *logState) bool { return !t.archived && m.belongsInFullPosition(log, t) }))
-	msg.full = true
+	msg := m.buildPositionMessage(sortedLogs(m.logs, func(log Incarnation, t *logState) bool { return !t.archived && m.belongsInFullPosition(log, t) }))
+	msg.isFullPosition = true
 	return msg.encode()
 }
 
@@ -98,15 +98,15 @@ func (h *head) archivePrefix() []byte {
 // disk: without its archive, a node at worst reapplies old purges or purges its cache. The exception is
 // an archive with an unreached catch-up target, because peers rely on catch-up targets.
 func (h *headFile) writeArchive(next *head) error {
-	if len(next.archive) == 0 {
+	if len(next.archivedCheckpoints) == 0 {
 		return nil
 	}
-	b := appendCheckpoints(next.archivePrefix(), next.archive)
+	b := appendCheckpoints(next.archivePrefix(), next.archivedCheckpoints)
 	_, err := h.file.WriteAt(binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli)), next.archiveOffset())
 	if err == nil {
 		err = h.file.Sync()
 	}
-	if err != nil && slices.ContainsFunc(next.archive, func(m checkpoint) bool { return m.catchUpTarget > m.number }) {
+	if err != nil && slices.ContainsFunc(next.archivedCheckpoints, func(m checkpoint) bool { return m.catchUpTarget > m.number }) {
 		return fmt.Errorf("purge: write head: %w", err)
 	}
 	return nil
@@ -117,6 +117,6 @@ func (h *headFile) readArchive() {
 	b, prefix := make([]byte, archiveSlotBytes), h.head.archivePrefix()
 	n, _ := h.file.ReadAt(b, h.head.archiveOffset()) // the checksum detects a failed read
 	if slices.Equal(b[:len(prefix)], prefix) {
-		h.head.archive, _ = decodeCheckpoints(b[:n], len(prefix), logsMax)
+		h.head.archivedCheckpoints, _ = decodeCheckpoints(b[:n], len(prefix), logsMax)
 	}
 }

@@ -21,7 +21,9 @@ func (s *sim) cachePage(node int) (served func() bool) {
 	n := s.nodes[node]
 	o := simObject{order: n.cache.order, fetchedAt: s.contentClock}
 	n.store(o)
-	return func() bool { return slices.Contains(n.disk.objects, o) && n.cache.live(o) && o.order >= n.cache.fence }
+	return func() bool {
+		return slices.Contains(n.disk.objects, o) && n.cache.isUnpurged(o) && o.order >= n.cache.fenceOrder
+	}
 }
 
 func (s *sim) wantHealthy() {
@@ -30,7 +32,7 @@ func (s *sim) wantHealthy() {
 	for _, n := range s.nodes {
 		for _, other := range s.nodes {
 			if other != n {
-				s.check(n.name+" may fetch from "+other.name, other.machine.reachedBarrier(n.name, n.machine.barrier(0)))
+				s.check(n.name+" may fetch from "+other.name, other.machine.reachedBarrier(n.name, n.machine.encodeBarrier(0)))
 				s.check(n.name+" sees no lag at "+other.name, len(n.machine.peers[other.name].lags) == 0)
 			}
 		}
@@ -63,7 +65,7 @@ func TestRepeatedNodeReplacement(t *testing.T) {
 	}
 	p := s.mustPurge(1)
 	s.run(s.now + time.Second)
-	s.check("a purge converges", s.state(1, 0, p) == Applied && s.state(1, 2, p) == Applied)
+	s.check("a purge converges", s.reportedState(1, 0, p) == Applied && s.reportedState(1, 2, p) == Applied)
 }
 
 func TestAbsentNodeMissesNoArchivedPurge(t *testing.T) {
@@ -111,7 +113,7 @@ func TestDamagedArchiveKeepsTheLog(t *testing.T) {
 	s := newFaultFreeSim(t, 2)
 	s.replaceNode(0, activeLogsMax+5)
 	served, h := s.cachePage(1), s.nodes[1].log.head
-	s.check("there is an archive", len(h.head.archive) > 0)
+	s.check("there is an archive", len(h.head.archivedCheckpoints) > 0)
 	h.file.WriteAt([]byte("damage"), h.head.archiveOffset()+30)
 	h.file.Sync()
 	s.crashNodes(1)

@@ -19,7 +19,7 @@ func (s *Replicator) Barrier() ([]byte, bool) {
 	own, ok := s.log.highestOwnNumber()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.machine.barrier(own), ok && s.machine.mayFetchFromPeers()
+	return s.machine.encodeBarrier(own), ok && s.machine.mayFetchFromPeers()
 }
 
 // Await reports whether this node has reached the barrier sent by the peer named from. If not yet, it
@@ -93,10 +93,10 @@ func (m *machine) pruneConfirmedLogs() {
 // barrier encodes pairs of a log ID and an entry number. It omits logs that all peers have confirmed or
 // have long been idle. It also omits archived logs, which new nodes may never learn of, unless this
 // node has just caught up with them.
-func (m *machine) barrier(own uint64) []byte {
+func (m *machine) encodeBarrier(own uint64) []byte {
 	var b []byte
 	for log, t := range m.unconfirmedLogs {
-		if t.archived && t.highestKnownNumber <= t.number && m.wallMillis-t.advancedAt > m.cfg.gracePeriod.Milliseconds() {
+		if t.archived && t.highestKnownNumber <= t.number && m.wallMillis-t.advancedAt > m.cfg.evictionGracePeriod.Milliseconds() {
 			continue
 		}
 		number := t.highestKnownNumber // covers entries that are applied but not yet durable

@@ -73,7 +73,7 @@ func BenchmarkOpen(b *testing.B) {
 		for k := range perBatch {
 			p := &pendingPurge{entry: Entry{ID: l.nextID(time.Now()), Order: 1<<40 + uint64(i+k), Time: time.Now(), Actor: "bench"}}
 			p.entry.Purges = append(p.entry.Purges, purgeOf(urlOf(i+k)))
-			p.raw = appendEntry(nil, &p.entry)
+			p.rawEntry = appendEntry(nil, &p.entry)
 			batch = append(batch, p)
 		}
 		if err := l.write(batch); err != nil {

@@ -36,7 +36,7 @@ func (m *machine) fenceOnStartupOrRemoval() {
 			m.fence("this node has not synced with its peers since it started")
 		}
 	}
-	if m.declaredGone && !m.fenced {
+	if m.selfDeclaredGone && !m.fenced {
 		m.fence("an operator has declared this node gone")
 	}
 }
@@ -298,7 +298,7 @@ func (m *machine) comparedWithAll() bool {
 
 // maybeUnfence lifts the fence if all catch-up targets are reached and nothing else requires it.
 func (m *machine) maybeUnfence() {
-	if m.declaredGone || m.fullPurgeInProgress || m.fullPurgeReason != "" || m.startupFence && !m.comparedWithAll() {
+	if m.selfDeclaredGone || m.fullPurgeInProgress || m.fullPurgeReason != "" || m.startupFence && !m.comparedWithAll() {
 		return
 	}
 	for _, t := range m.unconfirmedLogs {
@@ -320,28 +320,28 @@ func (m *machine) onFenceRelease() {
 
 // partialEntry is a large entry that is being received in parts.
 type partialEntry struct {
-	id        EntryID
-	total     uint64
-	data      []byte
-	updatedAt time.Time
+	id          EntryID
+	entryLength uint64
+	data        []byte
+	updatedAt   time.Time
 }
 
 func (m *machine) receivePart(from string, msg *message) {
 	t := m.logs[msg.id.Log]
-	if t == nil || t.requestedFrom != from || msg.id.Number != t.number+1 || m.has(msg.id) {
+	if t == nil || t.requestedFrom != from || msg.id.Number != t.number+1 || m.isAppliedOrInFlight(msg.id) {
 		return
 	}
-	if m.partialEntry.id != msg.id || m.partialEntry.total != msg.total {
+	if m.partialEntry.id != msg.id || m.partialEntry.entryLength != msg.entryLength {
 		if m.partialEntry.id != (EntryID{}) && m.now.Sub(m.partialEntry.updatedAt) < m.cfg.retryAfter && m.partialEntry.id != msg.id {
 			return // assemble one entry at a time
 		}
-		m.partialEntry = partialEntry{id: msg.id, total: msg.total}
+		m.partialEntry = partialEntry{id: msg.id, entryLength: msg.entryLength}
 	}
 	if msg.offset != uint64(len(m.partialEntry.data)) {
 		return
 	}
 	m.partialEntry.data, m.partialEntry.updatedAt, t.requestedAt = append(m.partialEntry.data, msg.part...), m.now, time.Time{}
-	if uint64(len(m.partialEntry.data)) < m.partialEntry.total {
+	if uint64(len(m.partialEntry.data)) < m.partialEntry.entryLength {
 		t.requestedAt = m.now
 		m.send(from, encodeRequest(EntryID{msg.id.Log, t.number}, uint64(len(m.partialEntry.data))))
 		return

@@ -83,7 +83,7 @@ const (
 func goldenLog() []byte {
 	log := Incarnation{0xfe, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15}
 	other := Incarnation{0xab, 1}
-	h := head{writeCount: 1, incarnation: log, boot: 3, firstSegment: 1, lastSegment: 1, nextNumber: 1, lastContact: 1763800000999,
+	h := head{writeCount: 1, incarnation: log, bootCount: 3, firstSegment: 1, lastSegment: 1, nextNumber: 1, lastContact: 1763800000999,
 		checkpoints: []checkpoint{{other, 17, 19, 29_396_000}, {log, 0, 0, 0}}}
 	frame := func(at int, b []byte) []byte { finishFrame(b, log, int64(at)); return b }
 	text := (&segmentHeader{log, 1, 1}).encode()
@@ -190,7 +190,7 @@ func TestNewerVersions(t *testing.T) {
 	log := Incarnation{0xfe, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15}
 	segment := testDir + "/" + segmentName(1)
 	sum := func(b []byte) { // recomputes the checksum of a head or header
-		copy(b[len(b)-4:], appendSum(b[:len(b)-4]))
+		copy(b[len(b)-4:], appendChecksum(b[:len(b)-4]))
 	}
 	for name, change := range map[string]func(fsys *memFS){
 		"head":    func(f *memFS) { b := f.files[testDir+"/"+headName].data[headSlotBytes:][:headBytes]; b[8] = 3; sum(b) },
@@ -214,7 +214,7 @@ func TestNewerVersions(t *testing.T) {
 		for file, f := range fsys.files {
 			before[file] = slices.Clone(f.data)
 		}
-		_, err := tryNode(smallTuning(fsys), &fakeStore{})
+		_, err := tryStartNode(smallTuning(fsys), &fakeStore{})
 		if !errors.Is(err, errNewerVersion) {
 			t.Errorf("%s: %v", name, err)
 			continue
@@ -227,7 +227,7 @@ func TestNewerVersions(t *testing.T) {
 	}
 }
 
-func appendSum(b []byte) []byte {
+func appendChecksum(b []byte) []byte {
 	return binary.LittleEndian.AppendUint32(nil, crc32.Checksum(b, castagnoli))
 }
 
@@ -291,7 +291,7 @@ func FuzzSegment(f *testing.F) {
 			rest = b
 		}
 		file.data = append(file.data, rest...)
-		n, err := tryNode(smallTuning(fsys), &fakeStore{})
+		n, err := tryStartNode(smallTuning(fsys), &fakeStore{})
 		if err != nil {
 			if !errors.Is(err, errNewerVersion) {
 				t.Fatal(err)
@@ -303,7 +303,7 @@ func FuzzSegment(f *testing.F) {
 		}
 		n.List(ID{}, 100)
 		n.stop()
-		n, err = tryNode(smallTuning(fsys.restart(false)), &fakeStore{})
+		n, err = tryStartNode(smallTuning(fsys.restart(false)), &fakeStore{})
 		if err != nil || n.Stats().Lost.Load() != 0 || n.List(ID{}, 1)[0].Targets[0] != urlOf(1) {
 			t.Fatalf("%v: not read again", err)
 		}

@@ -67,8 +67,8 @@ func (m *machine) encodeComparison(p *peer, logs []knownLog) []byte {
 		}
 	}
 	slices.SortFunc(differing, compareLogs)
-	msg := m.position(differing)
-	msg.full, msg.isComparison, msg.recipientLog = true, true, p.ownLog
+	msg := m.buildPositionMessage(differing)
+	msg.isFullPosition, msg.isComparison, msg.recipientLog = true, true, p.ownLog
 	return msg.encode()
 }
 
@@ -82,7 +82,7 @@ func (m *machine) confirmLogs(p *peer, theirs *positionMessage) {
 		}
 	}
 	if len(logs) > 0 {
-		reply := m.position(logs)
+		reply := m.buildPositionMessage(logs)
 		reply.isComparison = theirs.isComparison
 		m.send(p.Name, reply.encode())
 	}
@@ -102,15 +102,15 @@ func (m *machine) receivePosition(p *peer, msg *positionMessage) {
 			missed++
 		}
 	}
-	limit, complete := missedLogsMax, msg.full && !p.SupportsComparison
+	limit, complete := missedLogsMax, msg.isFullPosition && !p.SupportsComparison
 	if msg.isComparison {
-		limit, complete = m.cfg.missedLogsLimit(), msg.full && (msg.recipientLog == m.ownLog || msg.recipientLog == Incarnation{})
+		limit, complete = m.cfg.missedLogsLimit(), msg.isFullPosition && (msg.recipientLog == m.ownLog || msg.recipientLog == Incarnation{})
 	}
 	if complete && missed > limit && !m.startedEmpty && !m.fullPurgeInProgress {
 		m.requireFullPurge("too many nodes were restarted or replaced while this node was offline")
 		m.updateContact()
 	}
-	if msg.full {
+	if msg.isFullPosition {
 		m.confirmLogs(p, msg)
 	}
 	if complete && p.Reachable && !p.positionsCompared {
@@ -146,14 +146,14 @@ func (m *machine) receiveLog(p *peer, msg *positionMessage, l *logPosition) (beh
 	at.update(l, msg)
 	m.recordPurgeTime(t, l.number, lastPurge)
 	t.recordAnnouncedEntry(l.number, m.now)
-	if msg.full {
+	if msg.isFullPosition {
 		t.lastListedByPeerAt = m.now
 	}
 	return t.number < l.number
 }
 
 func (t *peerLog) update(l *logPosition, msg *positionMessage) {
-	t.recordProgress(l.number, msg.time-int64(min(l.age, 1<<50)))
+	t.recordProgress(l.number, msg.time-int64(min(l.positionAgeMillis, 1<<50)))
 	t.reportedNumber, t.trimmedUpTo = l.number, l.trimmedUpTo
 	safe := l.number
 	if msg.fenced {

@@ -17,7 +17,7 @@ const memoryCountTimeout = 5 * time.Second
 
 // Purge is like Log.Purge, but the receipt covers all nodes.
 func (s *Replicator) Purge(ctx context.Context, r Request) (Receipt, error) {
-	if _, err := r.purges(); err == nil { // otherwise Log.Purge returns the error
+	if _, err := r.validatedPurges(); err == nil { // otherwise Log.Purge returns the error
 		if err := s.purgeURLVariants(ctx, &r); err != nil {
 			return Receipt{}, err
 		}
@@ -82,7 +82,7 @@ func (l *Log) countMemory(ctx context.Context, r *Receipt) {
 		return
 	}
 	l.mu.Lock()
-	apply := l.applier
+	apply := l.cache
 	l.mu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, memoryCountTimeout)
 	defer cancel()
@@ -244,7 +244,7 @@ func (s *Replicator) removeCountWaiter(source EntryID, replies chan Node) {
 }
 
 func (s *Replicator) deliverCount(from string, m *message) {
-	n := Node{Name: from, Counts: new(m.count)}
+	n := Node{Name: from, Counts: new(m.matchCount)}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, replies := range s.countWaiters[m.id] {

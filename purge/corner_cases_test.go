@@ -42,11 +42,11 @@ func TestLastSweptBoot(t *testing.T) {
 	n.recordSweepProgress()
 	third := n.Boot()
 	noted := n.segments[len(n.segments)-1].sequence
-	fsys.inject(failOn(syscall.EIO, segmentSuffix, "write")) // forces a new segment
+	fsys.injectFault(failOn(syscall.EIO, segmentSuffix, "write")) // forces a new segment
 	if _, err := n.purgeURL(urlOf(0)); err == nil {
 		t.Fatal("it was written")
 	}
-	fsys.inject(nil)
+	fsys.injectFault(nil)
 	mustPurgeURLs(t, n, 0, 30)
 	n.recordSweepProgress()
 	if n.segments[0].sequence <= noted {
@@ -62,13 +62,13 @@ func TestLastSweptBoot(t *testing.T) {
 func TestNumbersWithoutSegments(t *testing.T) {
 	fsys, disk := newMemFS(1), &fakeStore{}
 	tune := smallTuning(fsys)
-	tune.receiptAge = -time.Hour
+	tune.receiptTTL = -time.Hour
 	n := startNode(t, tune, disk)
 	mustPurgeURLs(t, n, 0, 1)
 	n.cache.sweep()
 	n.recordSweepProgress()
 	writes := 0
-	fsys.inject(func(op, path string) error { // fail all segment writes except a new segment's header
+	fsys.injectFault(func(op, path string) error { // fail all segment writes except a new segment's header
 		if op == "write" && strings.HasSuffix(path, segmentSuffix) {
 			if writes++; writes != 2 {
 				return syscall.EIO
@@ -81,7 +81,7 @@ func TestNumbersWithoutSegments(t *testing.T) {
 			t.Fatal("it was written")
 		}
 	}
-	fsys.inject(nil)
+	fsys.injectFault(nil)
 	n.recordSweepProgress()
 	if len(n.index) != 0 || len(n.segments) != 1 {
 		t.Fatalf("%d entries in %d segments", len(n.index), len(n.segments))
@@ -140,11 +140,11 @@ func TestKeyUsedAgain(t *testing.T) {
 	k.finish(failed)
 	later := now.Add(time.Hour)
 	k.add(key, &keyUse{id: ID{1}}, later, &tune, &stats)
-	k.expire(now.Add(tune.keyAge+time.Minute), &tune)
+	k.expire(now.Add(tune.keyTTL+time.Minute), &tune)
 	if k.uses[key] == nil {
 		t.Error("gone with the first use")
 	}
-	k.expire(later.Add(tune.keyAge+time.Minute), &tune)
+	k.expire(later.Add(tune.keyTTL+time.Minute), &tune)
 	if k.uses[key] != nil || k.expiryQueue != nil {
 		t.Error("still there")
 	}

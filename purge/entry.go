@@ -239,7 +239,7 @@ type decoder struct {
 	failed bool
 }
 
-func (d *decoder) take(n uint64) []byte {
+func (d *decoder) readBytes(n uint64) []byte {
 	if d.failed || n > uint64(len(d.rest)) {
 		d.failed = true
 		return nil
@@ -250,16 +250,16 @@ func (d *decoder) take(n uint64) []byte {
 }
 
 func (d *decoder) byte() byte {
-	if b := d.take(1); b != nil {
+	if b := d.readBytes(1); b != nil {
 		return b[0]
 	}
 	return 0
 }
 
-func (d *decoder) copy(to []byte) { copy(to, d.take(uint64(len(to)))) }
+func (d *decoder) copy(to []byte) { copy(to, d.readBytes(uint64(len(to)))) }
 
 func (d *decoder) uint64() uint64 {
-	if b := d.take(8); b != nil {
+	if b := d.readBytes(8); b != nil {
 		return binary.LittleEndian.Uint64(b)
 	}
 	return 0
@@ -276,4 +276,4 @@ func (d *decoder) uvarint(limit uint64) uint64 {
 	return v
 }
 
-func (d *decoder) text(limit uint64) string { return string(d.take(d.uvarint(limit))) }
+func (d *decoder) text(limit uint64) string { return string(d.readBytes(d.uvarint(limit))) }

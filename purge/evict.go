@@ -108,7 +108,7 @@ func (m *machine) evictOldLogs() {
 		return
 	}
 	m.evict(sortedLogs(m.logs, func(log Incarnation, t *logState) bool {
-		return m.isOld(log, t, m.cfg.evictAfter) && m.now.Sub(t.lastListedByPeerAt) > m.cfg.gracePeriod
+		return m.isOld(log, t, m.cfg.evictAfter) && m.now.Sub(t.lastListedByPeerAt) > m.cfg.evictionGracePeriod
 	}))
 	m.evictExcessLogs()
 }

@@ -52,12 +52,12 @@ func TestRetiredLogsAreEvicted(t *testing.T) {
 	for i := range 3 {
 		s.check("nor does it come back with a start, though its entries are in the log", s.nodes[i].machine.logs[old.source.Log] == nil)
 		s.check("the restart has retired the quiet log", !s.hasEntry(i, quiet))
-		s.check("its receipt stays converged", s.state(i, (i+1)%3, quiet) == Applied && s.nodes[i].log.stats.Adopted.Load() == 0)
+		s.check("its receipt stays converged", s.reportedState(i, (i+1)%3, quiet) == Applied && s.nodes[i].log.stats.Adopted.Load() == 0)
 	}
 	fences := s.nodes[2].log.stats.Fences.Load()
 	p := s.mustPurge(1)
 	s.run(s.now + time.Second)
-	s.check("its next purge comes as always", s.state(1, 2, p) == Applied && s.nodes[2].log.stats.Fences.Load() == fences && s.nodes[2].log.stats.Adopted.Load() == 0)
+	s.check("its next purge comes as always", s.reportedState(1, 2, p) == Applied && s.nodes[2].log.stats.Fences.Load() == fences && s.nodes[2].log.stats.Adopted.Load() == 0)
 }
 
 // A log with missing entries is not evicted, since they may still be requested.
@@ -91,7 +91,7 @@ func TestEvictedLogCausesNoFence(t *testing.T) {
 	s.run(s.now + 5*time.Second)
 	next := s.mustPurge(0)
 	s.run(s.now + time.Second)
-	s.check("its log goes on", s.state(0, 1, next) == Applied && s.state(0, 2, next) == Applied)
+	s.check("its log goes on", s.reportedState(0, 1, next) == Applied && s.reportedState(0, 2, next) == Applied)
 	s.check("nobody was fenced for it", fences == s.nodes[1].log.stats.Fences.Load()+s.nodes[2].log.stats.Fences.Load())
 	s.check("nothing was forgotten for it", s.nodes[1].log.stats.Adopted.Load()+s.nodes[2].log.stats.Adopted.Load() == 0)
 }
@@ -163,9 +163,9 @@ func TestLongAbsencePurgesCache(t *testing.T) {
 		}
 		s.run(s.now + 5*time.Second)
 		n := s.nodes[2]
-		s.check("all is forgotten once, and it serves", n.log.stats.Adopted.Load() == 1 && !s.fenced(2))
+		s.check("all is forgotten once, and it serves", n.log.stats.Adopted.Load() == 1 && !s.allFenced(2))
 		for _, o := range n.disk.objects {
-			s.check("nothing stored is used", !n.cache.live(o))
+			s.check("nothing stored is used", !n.cache.isUnpurged(o))
 		}
 		s.check("the others are not fenced for it", s.nodes[1].log.stats.Fences.Load() == fences && s.nodes[1].log.stats.Adopted.Load() == 0)
 	}
@@ -180,7 +180,7 @@ func TestConnectedNodeKeepsCache(t *testing.T) {
 	s.crashNodes(1)
 	s.startNodes(1)
 	s.run(s.now + 4*time.Second)
-	s.check("nothing is forgotten", s.nodes[1].log.stats.Adopted.Load() == 0 && !s.fenced(1))
+	s.check("nothing is forgotten", s.nodes[1].log.stats.Adopted.Load() == 0 && !s.allFenced(1))
 
 	s.crashNodes(1)
 	s.run(s.now + 4*time.Second)
@@ -188,18 +188,18 @@ func TestConnectedNodeKeepsCache(t *testing.T) {
 	s.advanceDays(20)
 	s.declareGone("")
 	s.wipe(1)
-	s.check("its only peer was declared gone", s.nodes[0].log.stats.Adopted.Load() == 0 && !s.fenced(0) && s.nodes[0].machine.peers[s.nodes[1].name].positionsCompared)
+	s.check("its only peer was declared gone", s.nodes[0].log.stats.Adopted.Load() == 0 && !s.allFenced(0) && s.nodes[0].machine.peers[s.nodes[1].name].positionsCompared)
 }
 
 // A node that was suspended for weeks purges its whole cache, although its streams still look alive.
 func TestLongSuspendPurgesCache(t *testing.T) {
 	s := newFaultFreeSim(t, 2)
 	s.run(s.now + 2*time.Second)
-	s.nodes[1].skew = 20 * day
+	s.nodes[1].clockSkew = 20 * day
 	s.run(s.now + 200*time.Millisecond)
 	s.check("all is forgotten", s.nodes[1].log.stats.Adopted.Load() == 1)
 	s.run(s.now + 2*time.Second)
-	s.check("it serves", !s.fenced(1))
+	s.check("it serves", !s.allFenced(1))
 }
 
 // At the limit on logs, the oldest retired log is evicted.
@@ -229,7 +229,7 @@ func TestFullPurgePrecedesSkippingEntries(t *testing.T) {
 		fsys := newMemFS(uint64(at))
 		n := startNode(t, smallTuning(fsys), &fakeStore{})
 		fsys.mu.Lock()
-		fsys.crashAtOp = fsys.ops + at
+		fsys.crashAtOp = fsys.mutatingCalls + at
 		fsys.mu.Unlock()
 		err := n.purgeAllAndSkipMissed(context.Background(), headUpdate{skipTo: map[Incarnation]uint64{other: 9}}, "a test")
 		died := fsys.crashed

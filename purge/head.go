@@ -31,7 +31,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 type head struct {
 	writeCount  uint64 // write counter; the slot with the higher value is current
 	incarnation Incarnation
-	boot        uint64 // number of starts; the high bits of local orders
+	bootCount   uint64 // number of starts; the high bits of local orders
 	// firstSegment and lastSegment are the sequence numbers of the oldest and newest segments. If
 	// firstSegment > lastSegment, there are none.
 	firstSegment, lastSegment uint64
@@ -47,7 +47,7 @@ type head struct {
 	// entries.
 	checkpoints []checkpoint
 	// archive has the checkpoints that do not fit; see archive.go.
-	archive []checkpoint
+	archivedCheckpoints []checkpoint
 	// sweptOrder is the order that the sweep has passed. It outlives the segments that recorded it. It
 	// is 0 before the first sweep, or if an earlier release wrote the slot.
 	sweptOrder uint64
@@ -70,7 +70,7 @@ func (h *head) encode() []byte {
 	b = append(b, 0, 0)
 	b = binary.LittleEndian.AppendUint64(b, h.writeCount)
 	b = append(b, h.incarnation[:]...)
-	for _, v := range [...]uint64{h.boot, h.firstSegment, h.lastSegment, h.nextNumber, h.sweptBoot} {
+	for _, v := range [...]uint64{h.bootCount, h.firstSegment, h.lastSegment, h.nextNumber, h.sweptBoot} {
 		b = binary.LittleEndian.AppendUint64(b, v)
 	}
 	b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
@@ -78,14 +78,14 @@ func (h *head) encode() []byte {
 	b = appendCheckpoints(b, h.checkpoints)
 	b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 	if h.sweptOrder != 0 {
-		b = append(b, sweptTrailer(h.writeCount, h.sweptOrder)...)
+		b = append(b, encodeSweptOrderTrailer(h.writeCount, h.sweptOrder)...)
 	}
 	return b
 }
 
 // sweptTrailer encodes the swept order. It includes the write counter, so that a trailer left over from
 // an earlier write is invalid.
-func sweptTrailer(writes, swept uint64) []byte {
+func encodeSweptOrderTrailer(writes, swept uint64) []byte {
 	b := binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(nil, writes), swept)
 	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 }
@@ -115,7 +115,7 @@ func decodeHead(b []byte) (h head, err error) {
 	}
 	h.writeCount = binary.LittleEndian.Uint64(b[12:])
 	copy(h.incarnation[:], b[20:])
-	h.boot = binary.LittleEndian.Uint64(b[36:])
+	h.bootCount = binary.LittleEndian.Uint64(b[36:])
 	h.firstSegment = binary.LittleEndian.Uint64(b[44:])
 	h.lastSegment = binary.LittleEndian.Uint64(b[52:])
 	h.nextNumber = binary.LittleEndian.Uint64(b[60:])
@@ -129,7 +129,7 @@ func decodeHead(b []byte) (h head, err error) {
 	}
 	h.lastContact = int64(binary.LittleEndian.Uint64(b[headBytes:]))
 	if rest := b[headBytes+10+len(h.checkpoints)*checkpointBytes+4:]; len(rest) >= 16 {
-		if swept := binary.LittleEndian.Uint64(rest[8:]); bytes.HasPrefix(rest, sweptTrailer(h.writeCount, swept)) {
+		if swept := binary.LittleEndian.Uint64(rest[8:]); bytes.HasPrefix(rest, encodeSweptOrderTrailer(h.writeCount, swept)) {
 			h.sweptOrder = swept
 		}
 	}
@@ -199,7 +199,7 @@ func openHead(fsys filesystem, dir string) (h *headFile, found bool, err error) 
 	}
 	// An unreadable slot was either torn, or was the newer slot and got corrupted later. It may have
 	// held the next boot number, so skip that number.
-	h.head.boot += h.damagedSlots
+	h.head.bootCount += h.damagedSlots
 	h.readArchive()
 	return h, found, nil
 }

@@ -54,7 +54,7 @@ func (k *idempotencyKeys) add(key [16]byte, u *keyUse, now time.Time, t *tuning,
 }
 
 func (k *idempotencyKeys) expire(now time.Time, t *tuning) {
-	cutoff := now.Add(-t.keyAge).UnixMilli()
+	cutoff := now.Add(-t.keyTTL).UnixMilli()
 	for len(k.expiryQueue) > 0 && k.expiryQueue[0].time < cutoff {
 		k.dropOldest()
 	}

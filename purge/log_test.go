@@ -104,7 +104,7 @@ func TestFailedWrites(t *testing.T) {
 				n := startNode(t, smallTuning(fsys), disk)
 				mustPurgeURLs(t, n, 0, 2)
 				n.cache.store(urlOf(7), 1)
-				fsys.inject(failOn(errno, segmentSuffix, ops...))
+				fsys.injectFault(failOn(errno, segmentSuffix, ops...))
 				for range 3 {
 					if _, err := n.purgeURL(urlOf(7)); !errors.Is(err, ErrNotDurable) {
 						t.Fatalf("%v, want ErrNotDurable", err)
@@ -116,7 +116,7 @@ func TestFailedWrites(t *testing.T) {
 				if served := n.cache.servedVersions(urlOf(7)); served != nil {
 					t.Error("not applied")
 				}
-				fsys.inject(nil)
+				fsys.injectFault(nil)
 				before := n.segments[len(n.segments)-1].sequence
 				mustPurgeURLs(t, n, 2, 2)
 				if now := n.segments[len(n.segments)-1].sequence; now == before {
@@ -151,7 +151,7 @@ func TestTornTail(t *testing.T) {
 		fsys := whole.restart(false)
 		fsys.files[name].data = fsys.files[name].data[:cut]
 		tune.fs = fsys
-		disk := &fakeStore{owner: n.Incarnation()}
+		disk := &fakeStore{logIncarnation: n.Incarnation()}
 		n := startNode(t, tune, disk)
 		if n.Stats().Lost.Load() != 0 || int64(n.Stats().TornBytes.Load()) != cut-before {
 			t.Fatalf("cut at %d of %d: %d bytes torn; %s", cut, before, n.Stats().TornBytes.Load(), n.logOutput)
@@ -177,7 +177,7 @@ func TestLostLog(t *testing.T) {
 	}
 	check := func(what string, fsys *memFS) {
 		t.Helper()
-		again := startNode(t, smallTuning(fsys), &fakeStore{owner: n.Incarnation(), objectsByURL: map[string][]object{"x": nil}})
+		again := startNode(t, smallTuning(fsys), &fakeStore{logIncarnation: n.Incarnation(), objectsByURL: map[string][]object{"x": nil}})
 		defer again.stop()
 		if again.Incarnation() == n.Incarnation() || again.Stats().Lost.Load() != 1 || len(again.cache.disk.objectsByURL) != 0 {
 			t.Errorf("%s: not noticed", what)
@@ -332,14 +332,14 @@ func TestLimits(t *testing.T) {
 		tune := smallTuning(newMemFS(1))
 		tune.pendingMax = 2
 		n := startNode(t, tune, &fakeStore{})
-		n.cache.block = make(chan struct{})
+		n.cache.unblockPurge = make(chan struct{})
 		var wg sync.WaitGroup
 		for i := range 2 {
 			wg.Go(func() { mustPurgeURLs(t, n, i, 1) })
 		}
 		waitFor(t, func() bool { return n.Stats().Pending.Load() == 2 })
 		wantErr(t, n, ErrBusy)
-		close(n.cache.block)
+		close(n.cache.unblockPurge)
 		wg.Wait()
 		wantErr(t, n, nil)
 	})
@@ -347,12 +347,12 @@ func TestLimits(t *testing.T) {
 		tune := smallTuning(newMemFS(1))
 		tune.applyLockTimeout = time.Millisecond
 		n := startNode(t, tune, &fakeStore{})
-		n.cache.block = make(chan struct{})
+		n.cache.unblockPurge = make(chan struct{})
 		var wg sync.WaitGroup
 		wg.Go(func() { mustPurgeURLs(t, n, 0, 1) })
 		waitFor(t, func() bool { return len(n.applyLock) == 1 })
 		wantErr(t, n, ErrBusy)
-		close(n.cache.block)
+		close(n.cache.unblockPurge)
 		wg.Wait()
 		wantErr(t, n, nil)
 		if n.Stats().Pending.Load() != 0 || n.pendingBytes != 0 {
@@ -361,12 +361,12 @@ func TestLimits(t *testing.T) {
 	})
 	t.Run("the cache's table", func(t *testing.T) {
 		n := startNode(t, smallTuning(newMemFS(1)), &fakeStore{})
-		n.cache.full = true
+		n.cache.purgeTableFull = true
 		wantErr(t, n, ErrFull)
 		if n.Stats().Pending.Load() != 0 {
 			t.Error("it is still pending")
 		}
-		n.cache.full = false
+		n.cache.purgeTableFull = false
 		wantErr(t, n, nil)
 	})
 	t.Run("closed", func(t *testing.T) {
@@ -411,7 +411,7 @@ func TestSweptReceiptsExpire(t *testing.T) {
 	// Expired receipts are trimmed however few remain.
 	tune := smallTuning(next.restart(false))
 	m.stop()
-	tune.receiptAge = -time.Hour
+	tune.receiptTTL = -time.Hour
 	m = startNode(t, tune, disk)
 	mustPurgeURLs(t, m, 0, 10)
 	m.cache.sweep()
@@ -423,8 +423,8 @@ func TestSweptReceiptsExpire(t *testing.T) {
 
 func TestPurgeWithCanceledContext(t *testing.T) {
 	n := startNode(t, smallTuning(newMemFS(1)), &fakeStore{})
-	n.cache.block = make(chan struct{})
-	close(n.cache.block)
+	n.cache.unblockPurge = make(chan struct{})
+	close(n.cache.unblockPurge)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	for range 100 { // the cancellation races with the write

@@ -28,7 +28,7 @@ type replicationConfig struct {
 	isolationMax          time.Duration // after this long without peers, a node may have missed logs that they have evicted
 	omitRetiredLogAfter   time.Duration // retired logs this old are omitted from positions; well below evictAfter
 	evictAfter            time.Duration // retired logs this old are evicted
-	gracePeriod           time.Duration // eviction waits this long after a peer lists the log, or it would be added again
+	evictionGracePeriod   time.Duration // eviction waits this long after a peer lists the log, or it would be added again
 	logsMax               int           // limit on tracked logs
 	inFlightMax           int           // limit on received entries that are not yet durable
 	inFlightBytesMax      int           // limit on their total size
@@ -47,7 +47,7 @@ var defaultReplicationConfig = replicationConfig{
 	isolationMax:          15 * 24 * time.Hour,
 	omitRetiredLogAfter:   29 * 24 * time.Hour,
 	evictAfter:            30 * 24 * time.Hour,
-	gracePeriod:           10 * time.Second,
+	evictionGracePeriod:   10 * time.Second,
 	logsMax:               logsMax,
 	inFlightMax:           8192,
 	inFlightBytesMax:      16 << 20,
@@ -162,7 +162,7 @@ type machine struct {
 	startedEmpty        bool   // the log and store are new, and no comparison has happened yet
 	comparedWithAny     bool   // at least one comparison has happened since startup
 	fullPurgeReason     string // why the whole cache must be purged; "" if it need not
-	declaredGone        bool
+	selfDeclaredGone    bool
 	discoveringPeers    bool // the membership may be incomplete
 	fullPurgeInProgress bool
 	comparedWithAllOnce bool // see mayFetchFromPeers
@@ -260,7 +260,7 @@ func (m *machine) getOrAddLog(log Incarnation, lastPurge int64) *logState {
 }
 
 // has reports whether an entry is already applied or in flight.
-func (m *machine) has(id EntryID) bool {
+func (m *machine) isAppliedOrInFlight(id EntryID) bool {
 	t := m.logs[id.Log]
 	if t == nil {
 		return false
@@ -314,7 +314,7 @@ func (m *machine) receive(from string, msg *message) {
 // replyUnavailable responds to a request for entries that this node cannot supply, by sending its
 // position in that log. Regular positions are not enough, because they omit old retired logs.
 func (m *machine) replyUnavailable(from string, log Incarnation) {
-	l := logPosition{log: log, age: uint64(m.cfg.evictAfter / time.Millisecond)}
+	l := logPosition{log: log, positionAgeMillis: uint64(m.cfg.evictAfter / time.Millisecond)}
 	if t := m.logs[log]; t != nil {
 		l = m.logPosition(log, t)
 	}
@@ -337,7 +337,7 @@ func (m *machine) receiveEntries(from string, entries []Entry, rawEntries [][]by
 		m.recordPurgeTime(t, id.Number, m.wallMillis)
 		t.recordAnnouncedEntry(id.Number, m.now)
 		switch {
-		case m.has(id):
+		case m.isAppliedOrInFlight(id):
 			m.stats.Known.Add(1)
 			continue
 		case m.inFlight >= m.cfg.inFlightMax || m.inFlightBytes+len(rawEntries[i]) > m.cfg.inFlightBytesMax,
@@ -427,7 +427,7 @@ func (m *machine) tick() {
 }
 
 func (m *machine) logPosition(log Incarnation, t *logState) logPosition {
-	l := logPosition{log: log, number: t.number, trimmedUpTo: min(m.trimmedUpTo(log), t.number), age: uint64(max(0, m.wallMillis-t.advancedAt))}
+	l := logPosition{log: log, number: t.number, trimmedUpTo: min(m.trimmedUpTo(log), t.number), positionAgeMillis: uint64(max(0, m.wallMillis-t.advancedAt))}
 	l.lastPurgeAge = uint64(max(0, m.wallMillis-t.lastPurge))
 	if m.fenced {
 		l.catchUpTarget = t.durableCatchUpTarget
@@ -445,7 +445,7 @@ func (m *machine) sendDelta() {
 	for _, log := range logs {
 		m.logs[log].lastSentNumber = m.logs[log].number
 	}
-	msg, encoded := m.position(logs), map[bool][]byte{}
+	msg, encoded := m.buildPositionMessage(logs), map[bool][]byte{}
 	for _, p := range m.sortedPeers() {
 		if msg.isComparison = p.SupportsComparison; encoded[p.SupportsComparison] == nil {
 			encoded[p.SupportsComparison] = msg.encode()
@@ -456,7 +456,7 @@ func (m *machine) sendDelta() {
 	}
 }
 
-func (m *machine) position(logs []Incarnation) *positionMessage {
+func (m *machine) buildPositionMessage(logs []Incarnation) *positionMessage {
 	msg := &positionMessage{ownLog: m.ownLog, fenced: m.fenced, time: m.wallMillis}
 	msg.logs = slices.Grow(msg.logs, len(logs))
 	for _, log := range logs {

@@ -14,7 +14,7 @@ import (
 	"syscall"
 )
 
-var errDead = errors.New("the process is dead")
+var errProcessCrashed = errors.New("the process is dead")
 
 // memFS is an in-memory file system that can inject errors and crashes. A simulated power cut may lose
 // unsynced data.
@@ -24,11 +24,11 @@ type memFS struct {
 	files        map[string]*memFile // the current directory entries
 	durableFiles map[string]*memFile // the synced directory entries
 
-	ops       int                         // number of mutating calls so far
-	crashAtOp int                         // the mutating call at which the process crashes; 0 for never
-	crashed   bool                        // the process has crashed, so all calls fail
-	fault     func(op, path string) error // may be nil
-	counts    map[string]int              // number of calls per operation
+	mutatingCalls int                         // number of mutating calls so far
+	crashAtOp     int                         // the mutating call at which the process crashes; 0 for never
+	crashed       bool                        // the process has crashed, so all calls fail
+	fault         func(op, path string) error // may be nil
+	callsByOp     map[string]int              // number of calls per operation
 
 	syncStarted   chan<- struct{}
 	syncUnblocked <-chan struct{}
@@ -36,24 +36,24 @@ type memFS struct {
 
 // memFile is one file. Each unsynced sector may be lost independently.
 type memFile struct {
-	data, synced []byte
+	data, syncedData []byte
 }
 
-const sector = 64 // small, so that small writes tear
+const sectorBytes = 64 // small, so that small writes tear
 
 func newMemFS(seed uint64) *memFS {
 	return &memFS{
 		rng: rand.New(rand.NewPCG(seed, 1)), files: map[string]*memFile{}, durableFiles: map[string]*memFile{},
-		counts: map[string]int{},
+		callsByOp: map[string]int{},
 	}
 }
 
 // step counts a call and returns its injected error, if any. last is set if the process crashes in this
 // call. mu is held.
-func (m *memFS) step(op, path string) (last bool, err error) {
-	m.counts[op]++
+func (m *memFS) recordCall(op, path string) (last bool, err error) {
+	m.callsByOp[op]++
 	if m.crashed {
-		return false, errDead
+		return false, errProcessCrashed
 	}
 	if m.fault != nil {
 		if err := m.fault(op, path); err != nil {
@@ -63,15 +63,15 @@ func (m *memFS) step(op, path string) (last bool, err error) {
 	if op == "read" || op == "list" || op == "open" {
 		return false, nil
 	}
-	m.ops++
-	if m.crashAtOp != 0 && m.ops >= m.crashAtOp {
+	m.mutatingCalls++
+	if m.crashAtOp != 0 && m.mutatingCalls >= m.crashAtOp {
 		m.crashed = true
-		return true, errDead
+		return true, errProcessCrashed
 	}
 	return false, nil
 }
 
-func (m *memFS) inject(fault func(op, path string) error) {
+func (m *memFS) injectFault(fault func(op, path string) error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.fault = fault
@@ -104,7 +104,7 @@ func (m *memFS) restart(power bool) *memFS {
 		if power {
 			data = m.contentAfterPowerCut(f)
 		}
-		kept := &memFile{data: data, synced: slices.Clone(data)}
+		kept := &memFile{data: data, syncedData: slices.Clone(data)}
 		next.files[name], next.durableFiles[name] = kept, kept
 	}
 	return next
@@ -113,19 +113,19 @@ func (m *memFS) restart(power bool) *memFS {
 // contentAfterPowerCut returns a file's content after a power cut. Each sector has either its old or
 // its new bytes, and the length is between the old and the new one.
 func (m *memFS) contentAfterPowerCut(f *memFile) []byte {
-	least, most := min(len(f.data), len(f.synced)), max(len(f.data), len(f.synced))
+	least, most := min(len(f.data), len(f.syncedData)), max(len(f.data), len(f.syncedData))
 	size := least
 	if most > least {
 		size += m.rng.IntN(most - least + 1)
 	}
 	data := make([]byte, size)
-	for at := 0; at < size; at += sector {
+	for at := 0; at < size; at += sectorBytes {
 		from := f.data
 		if m.rng.IntN(2) == 0 {
-			from = f.synced
+			from = f.syncedData
 		}
 		if at < len(from) {
-			copy(data[at:min(at+sector, size)], from[at:])
+			copy(data[at:min(at+sectorBytes, size)], from[at:])
 		}
 	}
 	return data
@@ -136,7 +136,7 @@ func (m *memFS) mkdir(string) error { return nil }
 func (m *memFS) list(dir string) ([]string, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if _, err := m.step("list", dir); err != nil {
+	if _, err := m.recordCall("list", dir); err != nil {
 		return nil, err
 	}
 	var all []string
@@ -151,7 +151,7 @@ func (m *memFS) list(dir string) ([]string, error) {
 func (m *memFS) open(path string) (file, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if _, err := m.step("open", path); err != nil {
+	if _, err := m.recordCall("open", path); err != nil {
 		return nil, err
 	}
 	f := m.files[path]
@@ -164,7 +164,7 @@ func (m *memFS) open(path string) (file, error) {
 func (m *memFS) create(path string) (file, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if _, err := m.step("create", path); err != nil {
+	if _, err := m.recordCall("create", path); err != nil {
 		return nil, err
 	}
 	f := m.files[path]
@@ -179,7 +179,7 @@ func (m *memFS) create(path string) (file, error) {
 func (m *memFS) remove(path string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if _, err := m.step("remove", path); err != nil {
+	if _, err := m.recordCall("remove", path); err != nil {
 		return err
 	}
 	delete(m.files, path)
@@ -189,7 +189,7 @@ func (m *memFS) remove(path string) error {
 func (m *memFS) syncDir(dir string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if _, err := m.step("syncdir", dir); err != nil {
+	if _, err := m.recordCall("syncdir", dir); err != nil {
 		return err
 	}
 	for name := range m.durableFiles {
@@ -214,7 +214,7 @@ type memHandle struct {
 func (h *memHandle) ReadAt(p []byte, off int64) (int, error) {
 	h.fs.mu.Lock()
 	defer h.fs.mu.Unlock()
-	if _, err := h.fs.step("read", h.path); err != nil {
+	if _, err := h.fs.recordCall("read", h.path); err != nil {
 		return 0, err
 	}
 	if off >= int64(len(h.file.data)) {
@@ -230,7 +230,7 @@ func (h *memHandle) ReadAt(p []byte, off int64) (int, error) {
 func (h *memHandle) WriteAt(p []byte, off int64) (int, error) {
 	h.fs.mu.Lock()
 	defer h.fs.mu.Unlock()
-	last, err := h.fs.step("write", h.path)
+	last, err := h.fs.recordCall("write", h.path)
 	switch {
 	case last:
 		p = p[:h.fs.rng.IntN(len(p)+1)]
@@ -262,17 +262,17 @@ func (h *memHandle) Sync() error {
 	}
 	h.fs.mu.Lock()
 	defer h.fs.mu.Unlock()
-	if _, err := h.fs.step("sync", h.path); err != nil {
+	if _, err := h.fs.recordCall("sync", h.path); err != nil {
 		return err
 	}
-	h.file.synced = slices.Clone(h.file.data)
+	h.file.syncedData = slices.Clone(h.file.data)
 	return nil
 }
 
 func (h *memHandle) Truncate(size int64) error {
 	h.fs.mu.Lock()
 	defer h.fs.mu.Unlock()
-	if _, err := h.fs.step("truncate", h.path); err != nil {
+	if _, err := h.fs.recordCall("truncate", h.path); err != nil {
 		return err
 	}
 	h.file.data = h.file.data[:min(int64(len(h.file.data)), size)]

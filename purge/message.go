@@ -33,23 +33,23 @@ const (
 
 // message is a decoded message. Its kind determines which fields are set.
 type message struct {
-	kind       uint8
-	position   positionMessage
-	entries    []Entry
-	rawEntries [][]byte // the entries as received, still encoded
-	id         EntryID  // for kindRequest, the last entry that the sender has; otherwise the entry concerned
-	offset     uint64   // for kindRequest and kindPart, the offset within the entry
-	total      uint64   // for kindPart, the length of the entry
-	part       []byte
-	count      purged.Count
+	kind        uint8
+	position    positionMessage
+	entries     []Entry
+	rawEntries  [][]byte // the entries as received, still encoded
+	id          EntryID  // for kindRequest, the last entry that the sender has; otherwise the entry concerned
+	offset      uint64   // for kindRequest and kindPart, the offset within the entry
+	entryLength uint64   // for kindPart, the length of the entry
+	part        []byte
+	matchCount  purged.Count
 }
 
 type positionMessage struct {
-	ownLog Incarnation // the sender's source ID
-	full   bool        // it lists all logs in which the receiver may be behind
-	fenced bool
-	time   int64 // the sender's clock, in Unix milliseconds
-	logs   []logPosition
+	ownLog         Incarnation // the sender's source ID
+	isFullPosition bool        // it lists all logs in which the receiver may be behind
+	fenced         bool
+	time           int64 // the sender's clock, in Unix milliseconds
+	logs           []logPosition
 	// isComparison is set for kindComparison. A full comparison lists the logs that its recipient has
 	// not confirmed. recipientLog is that recipient's source ID, or zero if the list is complete for
 	// any process.
@@ -63,7 +63,7 @@ type positionMessage struct {
 type logPosition struct {
 	log                                Incarnation
 	number, trimmedUpTo, catchUpTarget uint64
-	age                                uint64 // milliseconds
+	positionAgeMillis                  uint64 // milliseconds
 	// lastPurgeAge is how long ago the log's last purge was made. Only kindComparison carries it;
 	// otherwise it equals age.
 	lastPurgeAge uint64
@@ -83,7 +83,7 @@ func (p *positionMessage) encode() []byte {
 	}
 	b = append(b, p.ownLog[:]...)
 	var flags byte
-	if p.full {
+	if p.isFullPosition {
 		flags |= flagFull
 	}
 	if p.fenced {
@@ -94,7 +94,7 @@ func (p *positionMessage) encode() []byte {
 	b = binary.AppendUvarint(slices.Grow(b, 32*len(p.logs)), uint64(len(p.logs)))
 	for _, l := range p.logs {
 		b = append(b, l.log[:]...)
-		for _, v := range [...]uint64{l.number, l.trimmedUpTo, l.catchUpTarget, l.age} {
+		for _, v := range [...]uint64{l.number, l.trimmedUpTo, l.catchUpTarget, l.positionAgeMillis} {
 			b = binary.AppendUvarint(b, v)
 		}
 		if p.isComparison {
@@ -182,16 +182,16 @@ func decodeMessage(b []byte) (message, error) {
 	case kindRequest:
 		m.id, m.offset = d.entryID(), d.uvarint(EntryBytesMax)
 	case kindPart:
-		m.id, m.total, m.offset = d.entryID(), d.uvarint(EntryBytesMax), d.uvarint(EntryBytesMax)
+		m.id, m.entryLength, m.offset = d.entryID(), d.uvarint(EntryBytesMax), d.uvarint(EntryBytesMax)
 		m.part, d.rest = d.rest, nil
-		d.failed = d.failed || len(m.part) == 0 || m.offset+uint64(len(m.part)) > m.total
+		d.failed = d.failed || len(m.part) == 0 || m.offset+uint64(len(m.part)) > m.entryLength
 	case kindCountRequest:
 		m.id = d.entryID()
 	case kindCount:
 		m.id = d.entryID()
 		stage := d.byte()
-		m.count.Counted, m.count.MemoryCounted = stage == countStageComplete, stage == countStageComplete || stage == countStageMemory
-		m.count.Memory, m.count.Disk = int64(d.uvarint(1<<62)), int64(d.uvarint(1<<62))
+		m.matchCount.Counted, m.matchCount.MemoryCounted = stage == countStageComplete, stage == countStageComplete || stage == countStageMemory
+		m.matchCount.Memory, m.matchCount.Disk = int64(d.uvarint(1<<62)), int64(d.uvarint(1<<62))
 	default:
 		d.failed = true
 	}
@@ -214,14 +214,14 @@ func (d *decoder) position(p *positionMessage, limit uint64) {
 	d.copy(p.ownLog[:])
 	flags := d.byte()
 	d.failed = d.failed || flags > flagFull|flagFenced
-	p.full, p.fenced = flags&flagFull != 0, flags&flagFenced != 0
+	p.isFullPosition, p.fenced = flags&flagFull != 0, flags&flagFenced != 0
 	p.time = int64(d.uint64())
 	n := d.uvarint(limit)
 	for p.logs = slices.Grow(p.logs, int(n)); n > 0 && !d.failed; n-- {
 		var l logPosition
 		d.copy(l.log[:])
-		l.number, l.trimmedUpTo, l.catchUpTarget, l.age = d.uvarint(numberMax), d.uvarint(numberMax), d.uvarint(numberMax), d.uvarint(numberMax)
-		if l.lastPurgeAge = l.age; p.isComparison {
+		l.number, l.trimmedUpTo, l.catchUpTarget, l.positionAgeMillis = d.uvarint(numberMax), d.uvarint(numberMax), d.uvarint(numberMax), d.uvarint(numberMax)
+		if l.lastPurgeAge = l.positionAgeMillis; p.isComparison {
 			l.lastPurgeAge = d.uvarint(numberMax)
 		}
 		d.failed = d.failed || l.trimmedUpTo > l.number || l.log == Incarnation{}
@@ -231,7 +231,7 @@ func (d *decoder) position(p *positionMessage, limit uint64) {
 
 func (d *decoder) entries(m *message) error {
 	for n := d.uvarint(entriesMax); n > 0 && !d.failed; n-- {
-		raw := d.take(d.uvarint(EntryBytesMax))
+		raw := d.readBytes(d.uvarint(EntryBytesMax))
 		if d.failed {
 			break
 		}

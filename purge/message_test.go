@@ -17,7 +17,7 @@ import (
 
 func sampleMessages() map[string][]byte {
 	log, other := Incarnation{0xfe, 1, 2}, Incarnation{0xab, 1}
-	position := positionMessage{ownLog: log, full: true, fenced: true, time: 1763800001000, logs: []logPosition{{other, 300, 17, 301, 1500, 9000}, {log, 5, 0, 0, 0, 0}}}
+	position := positionMessage{ownLog: log, isFullPosition: true, fenced: true, time: 1763800001000, logs: []logPosition{{other, 300, 17, 301, 1500, 9000}, {log, 5, 0, 0, 0, 0}}}
 	moved := positionMessage{ownLog: log, time: 1763800001050, logs: []logPosition{{log, 6, 0, 0, 3, 3}}}
 	comparison := position
 	comparison.isComparison, comparison.recipientLog = true, other
@@ -118,7 +118,7 @@ func FuzzDecodeMessage(f *testing.F) {
 		case kindRequest:
 			again = encodeRequest(m.id, m.offset)
 		case kindPart:
-			again = encodePart(m.id, m.total, m.offset, m.part)
+			again = encodePart(m.id, m.entryLength, m.offset, m.part)
 		case kindCountRequest:
 			again = encodeCountRequest(m.id)
 		case kindCount:
@@ -132,8 +132,8 @@ func FuzzDecodeMessage(f *testing.F) {
 
 func TestCountMessageKeepsItsStage(t *testing.T) {
 	for _, want := range []purged.Count{{Memory: 1}, {Memory: 2, Disk: 3, MemoryCounted: true}, {Disk: 4, MemoryCounted: true, Counted: true}} {
-		if m, err := decodeMessage(encodeCount(EntryID{Incarnation{1}, 7}, want)); err != nil || m.count != want {
-			t.Errorf("got %+v, %v; want %+v", m.count, err, want)
+		if m, err := decodeMessage(encodeCount(EntryID{Incarnation{1}, 7}, want)); err != nil || m.matchCount != want {
+			t.Errorf("got %+v, %v; want %+v", m.matchCount, err, want)
 		}
 	}
 }

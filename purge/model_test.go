@@ -13,7 +13,7 @@ import (
 // oracle tracks which stored versions of each URL must be purged, which may be purged, and which must
 // be kept.
 type oracle struct {
-	next           int
+	lastVersion    int
 	urlByVersion   map[int]string // the URL of each version
 	mustBeGone     map[int]bool   // an acknowledged purge followed the version
 	mayBeGone      map[int]bool   // any purge followed the version, acknowledged or not
@@ -25,10 +25,10 @@ func newOracle() *oracle {
 }
 
 func (o *oracle) store(c *fakeCache, url string) {
-	o.next++
-	o.urlByVersion[o.next] = url
-	o.storedVersions = append(o.storedVersions, o.next)
-	c.store(url, o.next)
+	o.lastVersion++
+	o.urlByVersion[o.lastVersion] = url
+	o.storedVersions = append(o.storedVersions, o.lastVersion)
+	c.store(url, o.lastVersion)
 }
 
 func (o *oracle) recordPurge(url string, acknowledged bool) {
@@ -92,7 +92,7 @@ func killAtEveryCall(t *testing.T, seed uint64) {
 			second := first.restart(power)
 			second.crashAtOp = dieAt
 			died := false
-			if n, err := tryNode(smallTuning(second), disk); err == nil {
+			if n, err := tryStartNode(smallTuning(second), disk); err == nil {
 				runRandomOps(n, o, rng, 60)
 				n.stop()
 			} else {
@@ -154,10 +154,10 @@ func modelOneLog(t *testing.T, rng *rand.Rand) {
 		}
 		runRandomOps(n, o, rng, rng.IntN(30))
 		if rng.IntN(3) == 0 {
-			fsys.inject(randomFault(rng))
+			fsys.injectFault(randomFault(rng))
 			runRandomOps(n, o, rng, rng.IntN(20))
 			if rng.IntN(2) == 0 { // otherwise the process ends with the fault still active
-				fsys.inject(nil)
+				fsys.injectFault(nil)
 				runRandomOps(n, o, rng, rng.IntN(20))
 			}
 		}
@@ -194,5 +194,5 @@ func randomFault(rng *rand.Rand) func(op, path string) error {
 func (m *memFS) dieAfter(after int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.crashAtOp = m.ops + after
+	m.crashAtOp = m.mutatingCalls + after
 }

@@ -35,7 +35,7 @@ const (
 	All Kind = "all"
 )
 
-var kinds = map[purged.Kind]Kind{
+var kindByCacheKind = map[purged.Kind]Kind{
 	purged.URL: URL, purged.Prefix: Prefix, purged.Host: Host, purged.Group: Group, purged.Everything: All,
 }
 
@@ -199,7 +199,7 @@ func cutAuthority(text string) (hostPort, rest string) {
 var ErrInvalid = errors.New("purge: invalid request")
 
 // purges validates r and returns the purges for the cache to apply.
-func (r *Request) purges() ([]purged.Purge, error) {
+func (r *Request) validatedPurges() ([]purged.Purge, error) {
 	switch {
 	case len(r.Actor) > actorBytesMax || !isPlainText(r.Actor):
 		return nil, fmt.Errorf("%w: the actor must be text of at most %d bytes", ErrInvalid, actorBytesMax)
@@ -212,8 +212,8 @@ func (r *Request) purges() ([]purged.Purge, error) {
 	}
 	all := make([]purged.Purge, len(r.Targets))
 	for i, t := range r.Targets {
-		if kinds[t.Kind] != r.Kind {
-			return nil, fmt.Errorf("%w: cannot mix %q targets into a purge of %q", ErrInvalid, kinds[t.Kind], r.Kind)
+		if kindByCacheKind[t.Kind] != r.Kind {
+			return nil, fmt.Errorf("%w: cannot mix %q targets into a purge of %q", ErrInvalid, kindByCacheKind[t.Kind], r.Kind)
 		}
 		t.Soft = r.Soft
 		all[i] = t

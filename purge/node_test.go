@@ -19,21 +19,21 @@ import (
 // fakeCache applies purges to objects that survive restarts, as the cache and its
 // disk tier do.
 type fakeCache struct {
-	mu            sync.Mutex
-	order         uint64
-	orderByTarget map[purged.Purge]uint64 // the highest order of each target
-	counts        map[uint64]purged.Count
-	sweptOrder    uint64
-	full          bool
-	block         chan struct{} // if not nil, Purge waits for it
-	disk          *fakeStore
+	mu             sync.Mutex
+	order          uint64
+	orderByTarget  map[purged.Purge]uint64 // the highest order of each target
+	countsByOrder  map[uint64]purged.Count
+	sweptOrder     uint64
+	purgeTableFull bool
+	unblockPurge   chan struct{} // if not nil, Purge waits for it
+	disk           *fakeStore
 }
 
 type fakeStore struct {
-	owner        Incarnation
-	boot         uint64       // the latest boot number
-	lostVersions map[int]bool // versions that claim has deleted because a boot number was repeated
-	objectsByURL map[string][]object
+	logIncarnation Incarnation
+	bootCount      uint64       // the latest boot number
+	lostVersions   map[int]bool // versions that claim has deleted because a boot number was repeated
+	objectsByURL   map[string][]object
 }
 
 type object struct {
@@ -44,9 +44,9 @@ type object struct {
 // claim imitates store.Tiered.Claim. A boot number repeats if a start could not write the log's head.
 func (o *fakeStore) claim(log Incarnation, boot uint64) {
 	switch {
-	case o.owner != log:
-		o.owner, o.objectsByURL, o.lostVersions = log, map[string][]object{}, map[int]bool{}
-	case boot <= o.boot:
+	case o.logIncarnation != log:
+		o.logIncarnation, o.objectsByURL, o.lostVersions = log, map[string][]object{}, map[int]bool{}
+	case boot <= o.bootCount:
 		for _, versions := range o.objectsByURL {
 			for _, v := range versions {
 				o.lostVersions[v.version] = true
@@ -54,25 +54,25 @@ func (o *fakeStore) claim(log Incarnation, boot uint64) {
 		}
 		clear(o.objectsByURL)
 	}
-	o.boot = boot
+	o.bootCount = boot
 }
 
 func newFakeCache(boot uint64, disk *fakeStore) *fakeCache {
-	return &fakeCache{order: boot << 40, orderByTarget: map[purged.Purge]uint64{}, counts: map[uint64]purged.Count{}, disk: disk}
+	return &fakeCache{order: boot << 40, orderByTarget: map[purged.Purge]uint64{}, countsByOrder: map[uint64]purged.Count{}, disk: disk}
 }
 
 func (c *fakeCache) Purge(all []purged.Purge) (uint64, error) {
-	if c.block != nil {
-		<-c.block
+	if c.unblockPurge != nil {
+		<-c.unblockPurge
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.full {
+	if c.purgeTableFull {
 		return 0, purged.ErrFull
 	}
 	c.order++
 	c.raisePurgeOrders(c.order, all)
-	c.counts[c.order] = purged.Count{Memory: int64(len(all)), MemoryCounted: true}
+	c.countsByOrder[c.order] = purged.Count{Memory: int64(len(all)), MemoryCounted: true}
 	return c.order, nil
 }
 
@@ -97,7 +97,7 @@ func (c *fakeCache) CountPurge(context.Context, []purged.Purge) (purged.Count, e
 func (c *fakeCache) PurgeCount(order uint64) (purged.Count, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	n, ok := c.counts[order]
+	n, ok := c.countsByOrder[order]
 	return n, ok
 }
 
@@ -137,9 +137,9 @@ func (c *fakeCache) sweep() {
 	}
 	clear(c.orderByTarget)
 	c.sweptOrder = c.order
-	for order, n := range c.counts {
+	for order, n := range c.countsByOrder {
 		n.Disk, n.Counted = 2, true
-		c.counts[order] = n
+		c.countsByOrder[order] = n
 	}
 }
 
@@ -204,7 +204,7 @@ func smallTuning(fsys filesystem) tuning {
 
 func startNode(t *testing.T, tune tuning, disk *fakeStore) *testNode {
 	t.Helper()
-	n, err := tryNode(tune, disk)
+	n, err := tryStartNode(tune, disk)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -212,7 +212,7 @@ func startNode(t *testing.T, tune tuning, disk *fakeStore) *testNode {
 	return n
 }
 
-func tryNode(tune tuning, disk *fakeStore) (*testNode, error) {
+func tryStartNode(tune tuning, disk *fakeStore) (*testNode, error) {
 	logOutput := new(syncBuffer)
 	l, err := open(Config{Dir: testDir}, slog.New(slog.NewTextHandler(logOutput, nil)), tune)
 	if err != nil {

@@ -20,10 +20,10 @@ func (l *Log) resetPositions() {
 // loadCheckpoints restores the positions saved in the head. The segments may advance them further.
 func (l *Log) loadCheckpoints(h *head) {
 	l.lastContact = h.lastContact
-	for _, m := range h.archive {
+	for _, m := range h.archivedCheckpoints {
 		l.archivedLogs[m.log] = m.number
 	}
-	for _, m := range slices.Concat(h.checkpoints, h.archive) {
+	for _, m := range slices.Concat(h.checkpoints, h.archivedCheckpoints) {
 		l.positions.getOrAdd(m.log).advanceTo(m.number)
 		l.lastPurge[m.log], l.catchUpTargets[m.log] = m.lastPurge, m.catchUpTarget
 	}
@@ -35,7 +35,7 @@ func (l *Log) nextHead() head {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	next.lastContact, next.sweptOrder = l.lastContact, l.sweptOrder
-	next.checkpoints, next.archive = l.splitCheckpoints()
+	next.checkpoints, next.archivedCheckpoints = l.splitCheckpoints()
 	return next
 }
 
@@ -94,7 +94,7 @@ type headUpdate struct {
 // receive applies an entry from another log immediately, and queues it to be written. Unless receive
 // returns an error, onCommit gets the result of the write.
 func (l *Log) receive(ctx context.Context, e Entry, raw []byte) error {
-	return l.submit(ctx, &pendingPurge{entry: e, raw: raw, from: fromPeer, done: make(chan struct{})})
+	return l.submit(ctx, &pendingPurge{entry: e, rawEntry: raw, submittedBy: fromPeer, done: make(chan struct{})})
 }
 
 func (l *Log) submit(ctx context.Context, p *pendingPurge) error {
@@ -110,9 +110,9 @@ func (l *Log) submit(ctx context.Context, p *pendingPurge) error {
 
 // newFullPurge returns a purge of the whole cache that is not replicated.
 func (l *Log) newFullPurge(reason string) *pendingPurge {
-	p := &pendingPurge{from: fromSelf, done: make(chan struct{})}
+	p := &pendingPurge{submittedBy: fromSelf, done: make(chan struct{})}
 	p.entry = Entry{Time: time.Now().Truncate(time.Millisecond).UTC(), Actor: "edge", Reason: reason, Purges: []purged.Purge{{Kind: purged.Everything}}}
-	p.raw = appendEntry(nil, &p.entry)
+	p.rawEntry = appendEntry(nil, &p.entry)
 	return p
 }
 
@@ -146,7 +146,7 @@ func (l *Log) trimmedUpTo(log Incarnation) uint64 {
 	case s == nil || r.number == 0:
 		return r.number
 	}
-	return s.floor(r.number)
+	return s.contiguousAfter(r.number)
 }
 
 // entriesAfter returns the consecutive entries of a log that follow number, up to bytesMax in total.

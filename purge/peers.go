@@ -105,7 +105,7 @@ func (m *machine) updatePeers(all []Peer) {
 	var arrived []*peer
 	for _, member := range all {
 		if member.Self {
-			m.declaredGone = member.Gone
+			m.selfDeclaredGone = member.Gone
 			continue
 		}
 		known[member.Name] = true

@@ -29,7 +29,7 @@ type Request struct {
 // ErrBusy, ErrFull or ErrClosed, nothing was purged. After ErrNotDurable, or ErrUnconfirmed if ctx
 // ended first, the purge was applied but may not be durable.
 func (l *Log) Purge(ctx context.Context, r Request) (Receipt, error) {
-	all, err := r.purges()
+	all, err := r.validatedPurges()
 	if err != nil {
 		l.stats.Invalid.Add(1)
 		return Receipt{}, err
@@ -38,10 +38,10 @@ func (l *Log) Purge(ctx context.Context, r Request) (Receipt, error) {
 	p.entry = Entry{Time: time.Now().Truncate(time.Millisecond).UTC(), Actor: r.Actor, Reason: r.Reason, Purges: all, Key: hashKey(r.Actor, r.Key)}
 	p.entry.Fingerprint = r.fingerprint()
 	p.entry.setSoftPurgeTimes()
-	p.raw = appendEntry(nil, &p.entry)
-	if len(p.raw) > EntryBytesMax {
+	p.rawEntry = appendEntry(nil, &p.entry)
+	if len(p.rawEntry) > EntryBytesMax {
 		l.stats.Invalid.Add(1)
-		return Receipt{}, fmt.Errorf("%w: the targets take %d bytes and the limit is %d: split the purge", ErrInvalid, len(p.raw), EntryBytesMax)
+		return Receipt{}, fmt.Errorf("%w: the targets take %d bytes and the limit is %d: split the purge", ErrInvalid, len(p.rawEntry), EntryBytesMax)
 	}
 	earlier, err := l.applyAndQueue(ctx, p)
 	if err != nil {
@@ -112,11 +112,11 @@ func (l *Log) applyAndQueue(ctx context.Context, p *pendingPurge) (earlier *keyU
 		l.finishBatch([]*pendingPurge{p}, err)
 		return nil, err
 	}
-	order, err := l.applier.Purge(p.entry.Purges)
+	order, err := l.cache.Purge(p.entry.Purges)
 	l.mu.Lock()
 	if err == nil && !l.closed {
 		p.entry.Order, p.appliedAt = order, time.Now().UnixMilli()
-		if p.from != fromPeer {
+		if p.submittedBy != fromPeer {
 			p.entry.ID = l.nextID(p.entry.Time)
 		}
 		l.queue = append(l.queue, p)
@@ -159,9 +159,9 @@ func (l *Log) admit(p *pendingPurge) (earlier *keyUse, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := p.entry.Time
-	if p.entry.Key != [16]byte{} && p.from == fromOperator { // never reject a purge that a peer has accepted
-		l.keys.expire(now, &l.tuning)
-		if u := l.keys.uses[p.entry.Key]; u != nil {
+	if p.entry.Key != [16]byte{} && p.submittedBy == fromOperator { // never reject a purge that a peer has accepted
+		l.idempotencyKeys.expire(now, &l.tuning)
+		if u := l.idempotencyKeys.uses[p.entry.Key]; u != nil {
 			if u.fingerprint != p.entry.Fingerprint {
 				l.stats.KeysReused.Add(1)
 				return nil, ErrKeyReused
@@ -173,22 +173,22 @@ func (l *Log) admit(p *pendingPurge) (earlier *keyUse, err error) {
 	}
 	waiting := int(l.stats.Pending.Load())
 	switch {
-	case l.closed || l.applier == nil:
+	case l.closed || l.cache == nil:
 		return nil, ErrClosed
-	case waiting >= l.tuning.pendingMax || l.pendingBytes+len(p.raw) > l.tuning.pendingBytesMax:
+	case waiting >= l.tuning.pendingMax || l.pendingBytes+len(p.rawEntry) > l.tuning.pendingBytesMax:
 		l.stats.Busy.Add(1)
 		return nil, ErrBusy
-	case l.countUnsweptEntries()+waiting >= l.tuning.unsweptEntriesMax, l.stats.Bytes.Load()+int64(l.pendingBytes+len(p.raw)) > l.tuning.logBytes:
+	case l.countUnsweptEntries()+waiting >= l.tuning.unsweptEntriesMax, l.stats.Bytes.Load()+int64(l.pendingBytes+len(p.rawEntry)) > l.tuning.logBytes:
 		l.stats.Full.Add(1)
 		return nil, ErrFull
 	}
-	l.pendingBytes += len(p.raw)
+	l.pendingBytes += len(p.rawEntry)
 	l.stats.Pending.Add(1)
-	if p.from == fromOperator {
+	if p.submittedBy == fromOperator {
 		l.unwrittenOwnPurges++
 	}
-	if p.entry.Key != [16]byte{} && l.keys.uses[p.entry.Key] == nil {
-		l.keys.add(p.entry.Key, &keyUse{fingerprint: p.entry.Fingerprint, pending: p}, now, &l.tuning, &l.stats)
+	if p.entry.Key != [16]byte{} && l.idempotencyKeys.uses[p.entry.Key] == nil {
+		l.idempotencyKeys.add(p.entry.Key, &keyUse{fingerprint: p.entry.Fingerprint, pending: p}, now, &l.tuning, &l.stats)
 	}
 	return nil, nil
 }
@@ -211,13 +211,13 @@ func (l *Log) nextID(now time.Time) ID {
 
 // DryRun reports what Purge would match. The receipt has counts but no ID.
 func (l *Log) DryRun(ctx context.Context, r Request) (Receipt, error) {
-	all, err := r.purges()
+	all, err := r.validatedPurges()
 	if err != nil {
 		l.stats.Invalid.Add(1)
 		return Receipt{}, err
 	}
 	l.mu.Lock()
-	apply := l.applier
+	apply := l.cache
 	l.mu.Unlock()
 	if apply == nil {
 		return Receipt{}, ErrClosed

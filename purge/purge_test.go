@@ -152,11 +152,11 @@ func TestIdempotencyKeys(t *testing.T) {
 
 	// A failed purge can be retried with the same key.
 	next := tune.fs.(*memFS)
-	next.inject(failOn(syscall.ENOSPC, segmentSuffix, "write"))
+	next.injectFault(failOn(syscall.ENOSPC, segmentSuffix, "write"))
 	if _, err := purge(n, "ci", "k2", urlOf(3)); !errors.Is(err, ErrNotDurable) {
 		t.Fatal(err)
 	}
-	next.inject(nil)
+	next.injectFault(nil)
 	if _, err := purge(n, "ci", "k2", urlOf(3)); err != nil {
 		t.Fatal(err)
 	}
@@ -193,9 +193,9 @@ func TestIdempotencyKeys(t *testing.T) {
 		t.Errorf("%v, %d dropped", err, n.Stats().KeysDropped.Load())
 	}
 	n.mu.Lock()
-	n.keys.expire(time.Now().Add(tune.keyAge+time.Second), &n.tuning)
-	if len(n.keys.uses) != 0 || len(n.keys.expiryQueue) != 0 {
-		t.Errorf("%d keys stay", len(n.keys.uses))
+	n.idempotencyKeys.expire(time.Now().Add(tune.keyTTL+time.Second), &n.tuning)
+	if len(n.idempotencyKeys.uses) != 0 || len(n.idempotencyKeys.expiryQueue) != 0 {
+		t.Errorf("%d keys stay", len(n.idempotencyKeys.uses))
 	}
 	n.mu.Unlock()
 }

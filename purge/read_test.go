@@ -13,7 +13,7 @@ func TestDamagedEntryIsNotSent(t *testing.T) {
 		"bit":        func(m *memFS, path string, r *record) { m.files[path].data[r.offset+int64(r.length)-1] ^= 1 }, // /0 becomes /1
 		"truncation": func(m *memFS, path string, r *record) { m.files[path].data = m.files[path].data[:r.offset+1] },
 		"missing":    func(m *memFS, path string, _ *record) { delete(m.files, path) },
-		"read error": func(m *memFS, path string, _ *record) { m.inject(failOn(syscall.EIO, path, "read")) },
+		"read error": func(m *memFS, path string, _ *record) { m.injectFault(failOn(syscall.EIO, path, "read")) },
 	} {
 		for _, nodes := range []int{2, 3} {
 			s := newFaultFreeSim(t, nodes)
@@ -26,7 +26,7 @@ func TestDamagedEntryIsNotSent(t *testing.T) {
 			catchUpMessages(source.log, EntryID{Log: source.log.sourceID}, 0) // detect the damage even if the request goes to the other peer
 			s.startNodes(1)
 			s.run(s.now + 10*time.Second)
-			s.check(name+": the purged page is gone", !served() && !s.fenced(1))
+			s.check(name+": the purged page is gone", !served() && !s.allFenced(1))
 			s.check(name+": the cache is purged only if nobody has the entry", (len(s.nodes[1].fullPurges) == 1) == (nodes == 2))
 			s.check(name+": it is counted once", source.log.stats.EntriesDamaged.Load() == 1 && source.log.stats.Errors.Load() == 1)
 		}
@@ -37,11 +37,11 @@ func TestDamageFoundBeforeCrash(t *testing.T) {
 	fsys := newMemFS(1)
 	n := startNode(t, smallTuning(fsys), &fakeStore{})
 	id := mustPurgeURLs(t, n, 0, 1)[0].ID
-	fsys.inject(failOn(syscall.EMFILE, segmentSuffix, "open"))
+	fsys.injectFault(failOn(syscall.EMFILE, segmentSuffix, "open"))
 	if _, ok := n.Receipt(id); ok || n.Stats().EntriesDamaged.Load() != 0 {
 		t.Error("a lack of file descriptors counts as damage")
 	}
-	fsys.inject(nil)
+	fsys.injectFault(nil)
 	fsys.files[segmentPath(testDir, 1)].data[n.index[0].offset+60] ^= 1
 	n.Receipt(id)
 	n.recordSweepProgress()

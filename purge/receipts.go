@@ -97,7 +97,7 @@ type Node struct {
 func receiptOf(e *Entry) Receipt {
 	first := e.Purges[0]
 	r := Receipt{
-		ID: e.ID, Time: e.Time, Actor: e.Actor, Reason: e.Reason, Kind: kinds[first.Kind], Mode: Hard,
+		ID: e.ID, Time: e.Time, Actor: e.Actor, Reason: e.Reason, Kind: kindByCacheKind[first.Kind], Mode: Hard,
 		Entry: EntryAt{e.Source, e.Order},
 	}
 	if first.Soft {
@@ -125,8 +125,8 @@ func (l *Log) receipt(r *record, e Entry) Receipt {
 	if r.sweptAt != 0 {
 		node.State, node.At = Swept, time.UnixMilli(r.sweptAt).UTC()
 		out.Counts = purged.Count{Memory: int64(r.memoryMatches), Disk: int64(r.diskMatches), MemoryCounted: r.countsKnown, Counted: r.countsKnown}
-	} else if l.applier != nil {
-		out.Counts, _ = l.applier.PurgeCount(e.Order) // zero if the count is unknown
+	} else if l.cache != nil {
+		out.Counts, _ = l.cache.PurgeCount(e.Order) // zero if the count is unknown
 	}
 	out.State, out.Nodes = node.State, []Node{node}
 	return out

@@ -77,7 +77,7 @@ func (l *Log) recover(found bool) error {
 		return err
 	}
 	if lostErr != nil {
-		l.segments, l.index, l.sweptOrder, l.lastID, l.keys = nil, nil, 0, ID{}, idempotencyKeys{}
+		l.segments, l.index, l.sweptOrder, l.lastID, l.idempotencyKeys = nil, nil, 0, ID{}, idempotencyKeys{}
 		l.resetPositions()
 		l.nextNumber, l.newlyCreated = 1, true
 		l.stats.Bytes.Store(0)
@@ -89,11 +89,11 @@ func (l *Log) recover(found bool) error {
 		next.lastSegment = next.firstSegment - 1
 		if found || len(present) > 0 {
 			l.stats.Lost.Add(1)
-			l.lostAt = time.Now()
+			l.lossDetectedAt = time.Now()
 			l.logger.Error("the purge log is lost: purging the entire cache", "why", lostErr.cause, "new_log", next.incarnation)
 		}
 	}
-	next.boot++
+	next.bootCount++
 	l.head.head, l.sourceID = next, newSource(next.incarnation, l.tuning.random)
 	l.firstLocalNumber = l.nextNumber - uint64(len(l.index))
 	l.updateGauges()
@@ -270,7 +270,7 @@ func (l *Log) loadFrame(s *segment, payload []byte, at int64) error {
 	d := decoder{rest: payload[1:]}
 	first := l.nextNumber
 	for n := d.uvarint(frameBytesMax); n > 0; n-- {
-		raw := d.take(d.uvarint(EntryBytesMax))
+		raw := d.readBytes(d.uvarint(EntryBytesMax))
 		if d.failed {
 			return logLostErrorf("purge: %s: frame %w", segmentName(s.sequence), errDamaged)
 		}
@@ -300,8 +300,8 @@ func (l *Log) loadEntry(s *segment, e *Entry, offset int64, raw []byte) {
 	if isSourceOf(s.incarnation, e.Source.Log) || e.Source.Log == (Incarnation{}) {
 		l.lastID = e.ID
 	}
-	if e.Key != [16]byte{} && time.Since(e.Time) < l.tuning.keyAge {
-		l.keys.add(e.Key, &keyUse{fingerprint: e.Fingerprint, id: e.ID}, e.Time, &l.tuning, &l.stats)
+	if e.Key != [16]byte{} && time.Since(e.Time) < l.tuning.keyTTL {
+		l.idempotencyKeys.add(e.Key, &keyUse{fingerprint: e.Fingerprint, id: e.ID}, e.Time, &l.tuning, &l.stats)
 	}
 }
 

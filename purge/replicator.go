@@ -160,7 +160,7 @@ func (s *Replicator) Receive(from string, msg []byte) (isNew bool) {
 	}
 	s.mu.Lock()
 	for i := range m.entries {
-		isNew = isNew || !s.machine.has(m.entries[i].Source)
+		isNew = isNew || !s.machine.isAppliedOrInFlight(m.entries[i].Source)
 	}
 	s.mu.Unlock()
 	if m.kind == kindEntries && !isNew {
@@ -210,9 +210,9 @@ func (s *Replicator) loop(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-s.wake:
-			s.drain()
+			s.drainInbox()
 		case now := <-tick.C:
-			s.drain()
+			s.drainInbox()
 			if now.Sub(lastRefresh) >= peersInterval {
 				lastRefresh = now
 				s.refreshPeers()
@@ -222,7 +222,7 @@ func (s *Replicator) loop(ctx context.Context) {
 	}
 }
 
-func (s *Replicator) drain() {
+func (s *Replicator) drainInbox() {
 	s.inboxMu.Lock()
 	events := s.inbox
 	s.inbox, s.queuedBytes = nil, 0
@@ -381,12 +381,12 @@ func batchEvents(batch []*pendingPurge) (all []event) {
 	own, applied, failed := event{kind: evOwnPurgesDurable}, event{kind: evApplied}, event{kind: evFailed}
 	for _, p := range batch {
 		switch {
-		case p.from == fromPeer && p.err == nil:
+		case p.submittedBy == fromPeer && p.err == nil:
 			applied.ids = append(applied.ids, p.entry.Source)
-		case p.from == fromPeer:
+		case p.submittedBy == fromPeer:
 			failed.ids = append(failed.ids, p.entry.Source)
-		case p.from == fromOperator && p.err == nil:
-			own.ids, own.rawEntries = append(own.ids, p.entry.Source), append(own.rawEntries, p.raw)
+		case p.submittedBy == fromOperator && p.err == nil:
+			own.ids, own.rawEntries = append(own.ids, p.entry.Source), append(own.rawEntries, p.rawEntry)
 		}
 	}
 	for _, ev := range []event{own, applied, failed} {

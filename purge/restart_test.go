@@ -147,19 +147,19 @@ func TestStartOnUnwritableDisk(t *testing.T) {
 		n := startNode(t, smallTuning(newMemFS(1)), &fakeStore{})
 		mustPurgeURLs(t, n, 0, 3)
 		boot, fsys := n.Boot(), n.kill()
-		fsys.inject(failOn(syscall.ENOSPC, "", op))
+		fsys.injectFault(failOn(syscall.ENOSPC, "", op))
 		n = startNode(t, smallTuning(fsys), n.cache.disk)
 		if _, err := n.purgeURL(urlOf(3)); !errors.Is(err, ErrNotDurable) || n.Stats().Replayed.Load() != 3 || n.Boot() <= boot {
 			t.Fatalf("%s: %v, %d replayed in boot %d", op, err, n.Stats().Replayed.Load(), n.Boot())
 		}
-		fsys.inject(nil)
+		fsys.injectFault(nil)
 		n.recordSweepProgress() // the head is written without waiting for a purge
 		boot, fsys = n.Boot(), n.kill()
 		n = startNode(t, smallTuning(fsys), n.cache.disk)
 		if n.Boot() <= boot || n.Stats().Lost.Load() != 0 || len(n.List(ID{}, 10)) != 3 {
 			t.Errorf("%s: boot %d after %d: %s", op, n.Boot(), boot, n.logOutput)
 		}
-		fsys.inject(failOn(syscall.ENOSPC, "", op))
+		fsys.injectFault(failOn(syscall.ENOSPC, "", op))
 		n.stop()
 		err := <-n.runErr
 		if n.runErr <- err; err != nil {

@@ -83,7 +83,7 @@ func parseSegmentName(name string) (uint64, bool) {
 
 // frameSum returns a frame's checksum. It covers the log's incarnation and the offset as well as the
 // payload, so that neither blocks of an old file nor user-supplied targets can pass for a frame.
-func frameSum(log Incarnation, offset int64, payload []byte) uint32 {
+func frameChecksum(log Incarnation, offset int64, payload []byte) uint32 {
 	var at [8]byte
 	binary.LittleEndian.PutUint64(at[:], uint64(offset))
 	sum := crc32.Update(0, castagnoli, log[:])
@@ -100,7 +100,7 @@ func beginFrame(b []byte, kind byte) []byte {
 func finishFrame(b []byte, log Incarnation, offset int64) {
 	payload := b[frameHeaderBytes:]
 	binary.LittleEndian.PutUint32(b[4:], uint32(len(payload)))
-	binary.LittleEndian.PutUint32(b[8:], frameSum(log, offset, payload))
+	binary.LittleEndian.PutUint32(b[8:], frameChecksum(log, offset, payload))
 }
 
 // frameAt returns the payload of the frame at offset in a segment, and reports whether that frame is
@@ -115,7 +115,7 @@ func frameAt(segment []byte, log Incarnation, offset int64) ([]byte, bool) {
 		return nil, false
 	}
 	payload := b[frameHeaderBytes : frameHeaderBytes+length]
-	return payload, binary.LittleEndian.Uint32(b[8:]) == frameSum(log, offset, payload)
+	return payload, binary.LittleEndian.Uint32(b[8:]) == frameChecksum(log, offset, payload)
 }
 
 // hasFrameAfter reports whether an intact frame starts anywhere after offset. If so, the bad data at

@@ -11,14 +11,14 @@ const simURLs = 6
 
 // simCache models the cache's purges and its fence. All of its objects are on disk.
 type simCache struct {
-	order, purgeAllOrder, fence, sweptOrder uint64
-	byURL                                   [simURLs]uint64
-	disk                                    *simDisk
+	order, purgeAllOrder, fenceOrder, sweptOrder uint64
+	byURL                                        [simURLs]uint64
+	disk                                         *simDisk
 }
 
 type simDisk struct {
-	owner   Incarnation
-	objects []simObject
+	logIncarnation Incarnation
+	objects        []simObject
 }
 
 // simObject is a stored response, with its local order and the sim.contentClock time of its origin
@@ -60,12 +60,14 @@ func (c *simCache) PurgeCount(uint64) (n purged.Count, ok bool) { return n, fals
 func (c *simCache) CountMemory(context.Context, uint64) error   { return nil }
 func (c *simCache) SweptOrder() uint64                          { return c.sweptOrder }
 
-func (c *simCache) live(o simObject) bool { return o.order >= max(c.purgeAllOrder, c.byURL[o.url]) }
+func (c *simCache) isUnpurged(o simObject) bool {
+	return o.order >= max(c.purgeAllOrder, c.byURL[o.url])
+}
 
 func (c *simCache) sweep() {
 	kept := c.disk.objects[:0]
 	for _, o := range c.disk.objects {
-		if c.live(o) {
+		if c.isUnpurged(o) {
 			kept = append(kept, o)
 		}
 	}

@@ -14,7 +14,7 @@ func newFaultFreeSim(t *testing.T, nodes int) *sim {
 	return s
 }
 
-func (s *sim) fenced(which ...int) bool {
+func (s *sim) allFenced(which ...int) bool {
 	for _, i := range which {
 		if !s.nodes[i].machine.fenced {
 			return false
@@ -55,8 +55,8 @@ func (s *sim) startNodes(which ...int) {
 }
 
 // state returns the state of p on s.nodes[of], as reported by s.nodes[by].
-func (s *sim) state(by, of int, p *simPurge) State {
-	for _, state := range s.nodes[by].machine.peerStates(p.source, p.time) {
+func (s *sim) reportedState(by, of int, p *simPurge) State {
+	for _, state := range s.nodes[by].machine.peerStates(p.source, p.wallTime) {
 		if state.name == s.nodes[of].name {
 			return state.state
 		}
@@ -64,7 +64,9 @@ func (s *sim) state(by, of int, p *simPurge) State {
 	return ""
 }
 
-func (s *sim) hasEntry(node int, p *simPurge) bool { return s.nodes[node].machine.has(p.source) }
+func (s *sim) hasEntry(node int, p *simPurge) bool {
+	return s.nodes[node].machine.isAppliedOrInFlight(p.source)
+}
 
 func (s *sim) check(desc string, ok bool) {
 	s.t.Helper()
@@ -95,12 +97,12 @@ func TestWholeClusterStarts(t *testing.T) {
 	s.crashNodes(0, 1)
 	s.run(s.now + time.Second)
 	s.startNodes(0, 1, 2)
-	s.check("all are fenced", s.fenced(0, 1, 2))
+	s.check("all are fenced", s.allFenced(0, 1, 2))
 	for range 100 {
 		s.run(s.now + 100*time.Millisecond)
-		s.check("who has not got it is fenced", s.hasEntry(2, p) || s.fenced(2))
+		s.check("who has not got it is fenced", s.hasEntry(2, p) || s.allFenced(2))
 	}
-	s.check("all serve and have it", !s.fenced(0) && !s.fenced(1) && !s.fenced(2) && s.hasEntry(2, p))
+	s.check("all serve and have it", !s.allFenced(0) && !s.allFenced(1) && !s.allFenced(2) && s.hasEntry(2, p))
 	s.check("nothing was emptied", s.nodes[2].log.stats.Adopted.Load() == 0)
 }
 
@@ -113,16 +115,16 @@ func TestSeedsUnreachable(t *testing.T) {
 	s.run(s.now + time.Second)
 	s.startNodes(0)
 	s.run(s.now + 5*time.Minute)
-	s.check("fenced", s.fenced(0))
+	s.check("fenced", s.allFenced(0))
 	s.startNodes(1)
 	s.run(s.now + 3*time.Second)
-	s.check("the first peer lifts both fences", !s.fenced(0) && !s.fenced(1))
+	s.check("the first peer lifts both fences", !s.allFenced(0) && !s.allFenced(1))
 	s.crashNodes(0, 1)
 	s.startNodes(0)
 	s.run(s.now + time.Minute)
-	s.check("fenced", s.fenced(0))
+	s.check("fenced", s.allFenced(0))
 	s.step(s.nodes[0], event{kind: evReleaseFence})
-	s.check("released, with all that it has", !s.fenced(0) && s.nodes[0].log.stats.Adopted.Load() == 0)
+	s.check("released, with all that it has", !s.allFenced(0) && s.nodes[0].log.stats.Adopted.Load() == 0)
 }
 
 // A standalone node is not fenced at startup, unless it remembers other members.
@@ -132,13 +134,13 @@ func TestStandaloneNode(t *testing.T) {
 	s.mustPurge(0)
 	s.crashNodes(0)
 	s.startNodes(0)
-	s.check("not fenced", !s.fenced(0))
+	s.check("not fenced", !s.allFenced(0))
 	s = newSim(t, 1, 2)
 	s.standalone = true
 	s.run(3 * time.Second)
 	s.crashNodes(0, 1)
 	s.startNodes(0)
-	s.check("it remembers another", s.fenced(0))
+	s.check("it remembers another", s.allFenced(0))
 }
 
 // If one of two nodes is dead, the other keeps serving and does not report the purge as applied on the
@@ -149,12 +151,12 @@ func TestOneOfTwoDead(t *testing.T) {
 	s.run(s.now + 5*time.Second)
 	p := s.mustPurge(0)
 	s.run(s.now + time.Minute)
-	s.check("the living one serves", !s.fenced(0))
-	s.check("the dead one is unreachable", s.state(0, 1, p) == Unreachable)
+	s.check("the living one serves", !s.allFenced(0))
+	s.check("the dead one is unreachable", s.reportedState(0, 1, p) == Unreachable)
 	s.startNodes(1)
-	s.check("fenced at its start", s.fenced(1))
+	s.check("fenced at its start", s.allFenced(1))
 	s.run(s.now + 4*time.Second)
-	s.check("caught up", !s.fenced(1) && s.state(0, 1, p) == Applied)
+	s.check("caught up", !s.allFenced(1) && s.reportedState(0, 1, p) == Applied)
 }
 
 // A partitioned node keeps serving, and receipts list it as unreachable. When the partition heals, it
@@ -165,16 +167,16 @@ func TestPartitionAndHeal(t *testing.T) {
 	s.run(s.now + 40*time.Second)
 	p := s.mustPurge(0)
 	s.run(s.now + 20*time.Second)
-	s.check("the cut off one serves", !s.fenced(2))
-	s.check("it is unreachable, the other has it", s.state(0, 2, p) == Unreachable && s.state(0, 1, p) == Applied && s.state(1, 2, p) == Unreachable)
+	s.check("the cut off one serves", !s.allFenced(2))
+	s.check("it is unreachable, the other has it", s.reportedState(0, 2, p) == Unreachable && s.reportedState(0, 1, p) == Applied && s.reportedState(1, 2, p) == Unreachable)
 	before := s.nodes[2].log.stats.Fences.Load()
 	s.partition()
 	for range 50 {
 		s.run(s.now + 100*time.Millisecond)
 	}
-	s.check("it was fenced and has caught up", s.nodes[2].log.stats.Fences.Load() == before+1 && !s.fenced(2))
+	s.check("it was fenced and has caught up", s.nodes[2].log.stats.Fences.Load() == before+1 && !s.allFenced(2))
 	for by := range 2 {
-		s.check("any node says so", s.state(by, 2, p) == Applied)
+		s.check("any node says so", s.reportedState(by, 2, p) == Applied)
 	}
 }
 
@@ -186,15 +188,15 @@ func TestNodeDeclaredGone(t *testing.T) {
 	s.run(s.now + 4*time.Second)
 	p := s.mustPurge(0)
 	s.declareGone(s.nodes[1].name)
-	s.check("gone", s.state(0, 1, p) == Gone)
+	s.check("gone", s.reportedState(0, 1, p) == Gone)
 	s.startNodes(1)
 	s.run(s.now + 200*time.Millisecond)
-	s.check("fenced", s.fenced(1))
+	s.check("fenced", s.allFenced(1))
 	s.run(s.now + 4*time.Second)
-	s.check("fenced though it has caught up", s.fenced(1) && s.hasEntry(1, p))
+	s.check("fenced though it has caught up", s.allFenced(1) && s.hasEntry(1, p))
 	s.declareGone("")
 	s.run(s.now + time.Second)
-	s.check("taken back", !s.fenced(1))
+	s.check("taken back", !s.allFenced(1))
 }
 
 // If peers have trimmed the entries that a node missed, the node purges its whole cache and adopts
@@ -215,16 +217,16 @@ func TestCatchUpAfterLogsAreTrimmed(t *testing.T) {
 	s.startNodes(1)
 	s.run(s.now + 8*time.Second)
 	last := s.purges[len(s.purges)-1]
-	s.check("it has adopted the position", s.nodes[1].log.stats.Adopted.Load() == 1 && s.hasEntry(1, last) && !s.fenced(1))
+	s.check("it has adopted the position", s.nodes[1].log.stats.Adopted.Load() == 1 && s.hasEntry(1, last) && !s.allFenced(1))
 	for _, o := range s.nodes[1].disk.objects {
-		s.check("nothing stored is used", !s.nodes[1].cache.live(o))
+		s.check("nothing stored is used", !s.nodes[1].cache.isUnpurged(o))
 	}
 	s.check("that is nobody else's business", s.nodes[0].cache.purgeAllOrder == 0)
 	// The adopted position survives a restart.
 	s.crashNodes(1)
 	s.startNodes(1)
 	s.run(s.now + 4*time.Second)
-	s.check("adopted once", s.nodes[1].log.stats.Adopted.Load() == 0 && !s.fenced(1) && s.hasEntry(1, last))
+	s.check("adopted once", s.nodes[1].log.stats.Adopted.Load() == 0 && !s.allFenced(1) && s.hasEntry(1, last))
 }
 
 // A wiped node starts a new log: peers accept its purges, and it catches up with the earlier ones.
@@ -241,7 +243,7 @@ func TestWipedNode(t *testing.T) {
 	p := s.mustPurge(0)
 	s.run(s.now + time.Second)
 	s.check("its first purge after it is known to all", p.source.Number == 1 && s.hasEntry(1, p) && s.hasEntry(2, p))
-	s.check("it has those of before", s.hasEntry(0, s.purges[2]) && !s.fenced(0))
+	s.check("it has those of before", s.hasEntry(0, s.purges[2]) && !s.allFenced(0))
 }
 
 // A wiped node reports receipts while a partitioned node still serves purged content. It must learn of
@@ -281,7 +283,7 @@ func TestGoalOutlivesRestart(t *testing.T) {
 	s.run(s.now + time.Second)
 	n := s.nodes[2]
 	// Deliver only the position, not the entry.
-	n.machine.receive(s.nodes[0].name, &message{kind: kindPosition, position: positionMessage{ownLog: p.source.Log, full: true, logs: []logPosition{{log: p.source.Log, number: p.source.Number}}}})
+	n.machine.receive(s.nodes[0].name, &message{kind: kindPosition, position: positionMessage{ownLog: p.source.Log, isFullPosition: true, logs: []logPosition{{log: p.source.Log, number: p.source.Number}}}})
 	n.machine.fence("a test")
 	for _, a := range n.machine.actions {
 		s.perform(n, a)
@@ -291,10 +293,10 @@ func TestGoalOutlivesRestart(t *testing.T) {
 	s.crashNodes(2)
 	s.startNodes(2)
 	s.run(s.now + 30*time.Second)
-	s.check("fenced still, with nobody there", s.fenced(2) && n.machine.logs[p.source.Log].catchUpTarget == p.source.Number)
+	s.check("fenced still, with nobody there", s.allFenced(2) && n.machine.logs[p.source.Log].catchUpTarget == p.source.Number)
 	s.run(s.now + time.Minute)
 	s.check("what nobody has is given up, and all is emptied", n.log.stats.Adopted.Load() == 1 && s.hasEntry(2, p))
-	s.check("but the fence of the start stays", s.fenced(2))
+	s.check("but the fence of the start stays", s.allFenced(2))
 }
 
 // With 50 nodes, a 20 ms delay and 1% packet loss, 99% of purges are applied everywhere within 300 ms
@@ -314,7 +316,7 @@ func TestLatency(t *testing.T) {
 	s.run(s.now + 3*time.Second)
 	var took []time.Duration
 	for _, p := range s.purges {
-		last := p.at
+		last := p.simTime
 		for _, n := range s.nodes {
 			at, ok := p.appliedAt[n.name]
 			if !ok {
@@ -322,7 +324,7 @@ func TestLatency(t *testing.T) {
 			}
 			last = max(last, at)
 		}
-		took = append(took, last-p.at)
+		took = append(took, last-p.simTime)
 	}
 	slices.Sort(took)
 	if len(took) != count {

@@ -25,7 +25,7 @@ func (m *memFS) copy() *memFS {
 }
 
 func (n *simNode) snapshot() *simSnapshot {
-	disk := simDisk{n.disk.owner, slices.Clone(n.disk.objects)}
+	disk := simDisk{n.disk.logIncarnation, slices.Clone(n.disk.objects)}
 	return &simSnapshot{n.fsys.copy(), disk, maps.Clone(n.members), maps.Clone(n.reportedPositions), maps.Clone(n.reportedCatchUpTargets), maps.Clone(n.evictedLogs)}
 }
 
@@ -36,7 +36,7 @@ func (s *sim) restore(n *simNode, image *simSnapshot) {
 	}
 	n.loseLog()
 	n.restoredFromSnapshot = true
-	n.fsys, n.disk = image.fsys.copy(), &simDisk{image.disk.owner, slices.Clone(image.disk.objects)}
+	n.fsys, n.disk = image.fsys.copy(), &simDisk{image.disk.logIncarnation, slices.Clone(image.disk.objects)}
 	n.members, n.reportedPositions, n.reportedCatchUpTargets, n.evictedLogs = maps.Clone(image.members), maps.Clone(image.reportedPositions), maps.Clone(image.reportedCatchUpTargets), maps.Clone(image.evictedLogs)
 	s.start(n)
 }

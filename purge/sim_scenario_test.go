@@ -39,7 +39,7 @@ func (s *sim) injectFault() {
 		clear(s.partitionSide)
 		s.updateLinks()
 	case 7:
-		n.skew = time.Duration(s.rng.IntN(7200)-3600) * time.Second
+		n.clockSkew = time.Duration(s.rng.IntN(7200)-3600) * time.Second
 	case 8:
 		if n.up {
 			n.cache.sweep()
@@ -177,7 +177,7 @@ func runScenarioWith(t testing.TB, seed uint64, mode barrierMode, images bool) *
 	for i := range 100 { // longer than noSourceTimeout
 		s.run(s.now + time.Second)
 		s.checkReceipts(s.nodes[s.rng.IntN(len(s.nodes))])
-		if reason = s.divergence(); reason == "" && i > 5 || s.failure != "" {
+		if reason = s.describeDivergence(); reason == "" && i > 5 || s.failure != "" {
 			break
 		}
 	}
@@ -185,13 +185,13 @@ func runScenarioWith(t testing.TB, seed uint64, mode barrierMode, images bool) *
 		s.failure = reason
 	}
 	for _, n := range s.nodes {
-		s.fences, s.fullPurgeCount = s.fences+n.log.stats.Fences.Load(), s.fullPurgeCount+n.log.stats.Adopted.Load()
+		s.fenceCount, s.fullPurgeCount = s.fenceCount+n.log.stats.Fences.Load(), s.fullPurgeCount+n.log.stats.Adopted.Load()
 	}
 	return s
 }
 
 // divergence describes why the nodes have not converged, or returns "".
-func (s *sim) divergence() string {
+func (s *sim) describeDivergence() string {
 	highest, listed, evicted := map[Incarnation]uint64{}, map[Incarnation]uint64{}, map[Incarnation]uint64{}
 	for _, n := range s.nodes {
 		for log, t := range n.machine.logs {
@@ -273,7 +273,7 @@ func simulate(t *testing.T, first uint64, seeds int) {
 		if s.failure != "" {
 			t.Errorf("EDGE_TEST_SEED=%d: %s", seed, s.failure)
 		}
-		purges, listed, converged, fences, adopted = purges+len(s.purges), listed+s.listedNodeCount, converged+s.convergedReceiptCount, fences+int(s.fences), adopted+int(s.fullPurgeCount)
+		purges, listed, converged, fences, adopted = purges+len(s.purges), listed+s.listedNodeCount, converged+s.convergedReceiptCount, fences+int(s.fenceCount), adopted+int(s.fullPurgeCount)
 		evicted += s.evictedLogCount
 		served, refused = served+s.sharing.fetchesServed, refused+s.sharing.fetchesRefused
 	}

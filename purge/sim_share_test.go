@@ -55,12 +55,12 @@ func (s *sim) fetchViaPeers(n *simNode, url, hops int, done func(began int)) {
 		fromOrigin()
 		return
 	}
-	barrier := n.machine.barrier(own)
+	barrier := n.machine.encodeBarrier(own)
 	switch s.sharing.mode {
 	case noBarrier:
 		barrier = nil
 	case barrierWithoutUnwritten:
-		barrier = n.machine.barrier(0)
+		barrier = n.machine.encodeBarrier(0)
 	}
 	deadline := s.now + 200*time.Millisecond
 	var await func()
@@ -108,7 +108,7 @@ func (n *simNode) loseLog() {
 func (s *sim) servePeer(n *simNode, url, hops int, done func(began int)) {
 	oldest := 0
 	for _, o := range n.disk.objects {
-		if o.url == url && n.cache.live(o) && o.order >= n.cache.fence && (oldest == 0 || o.fetchedAt < oldest) {
+		if o.url == url && n.cache.isUnpurged(o) && o.order >= n.cache.fenceOrder && (oldest == 0 || o.fetchedAt < oldest) {
 			oldest = o.fetchedAt
 		}
 	}
@@ -121,7 +121,7 @@ func (s *sim) servePeer(n *simNode, url, hops int, done func(began int)) {
 
 // store adds a fetched object, unless it was purged meanwhile.
 func (n *simNode) store(o simObject) {
-	if n.cache.live(o) && o.order >= n.cache.sweptOrder {
+	if n.cache.isUnpurged(o) && o.order >= n.cache.sweptOrder {
 		n.disk.objects = append(n.disk.objects, o)
 	}
 }

@@ -27,7 +27,7 @@ type simNode struct {
 	log                    *Log
 	cache                  *simCache
 	machine                *machine
-	skew                   time.Duration // offset of the node's clock
+	clockSkew              time.Duration // offset of the node's clock
 	reachable              map[string]bool
 	members                map[string]bool // kept across restarts
 	discoveringPeers       bool            // the node has not received a member list yet
@@ -68,8 +68,8 @@ type simPurge struct {
 	source    EntryID
 	url       int
 	createdAt int       // sim.contentClock time
-	time      time.Time // by the clock of the node that accepted it
-	at        time.Duration
+	wallTime  time.Time // by the clock of the node that accepted it
+	simTime   time.Duration
 	appliedAt map[string]time.Duration // by node name
 	// timeUnreachable is how long the purge existed only on nodes that were down or partitioned.
 	timeUnreachable time.Duration
@@ -95,7 +95,7 @@ type sim struct {
 	delay, jitter                          time.Duration
 	streamLoss, dropRate                   float64 // probabilities of a retransmission and of a dropped message
 	gossipLoss                             float64
-	tick                                   time.Duration
+	tickInterval                           time.Duration
 	wallClockOffset                        time.Duration // added to all wall clocks, but not to timers
 	skipsTime, timeSkipInProgress          bool          // the scenario skips days; a skip is in progress
 	cfg                                    replicationConfig
@@ -104,7 +104,7 @@ type sim struct {
 	goneNodeName                           string // a node that an operator has declared gone
 	hideAbsentMembers                      bool   // new nodes do not learn of unreachable members
 	failure                                string
-	fences, fullPurgeCount                 uint64
+	fenceCount, fullPurgeCount             uint64
 	evictedLogCount                        int
 	listedNodeCount, convergedReceiptCount int
 	snapshots                              []*simSnapshot
@@ -116,8 +116,8 @@ var simEpoch = time.Unix(1_800_000_000, 0)
 func newSim(t testing.TB, seed uint64, nodes int) *sim {
 	s := &sim{t: t, rng: rand.New(rand.NewPCG(seed, 9)), byName: map[string]*simNode{}, partitionSide: map[string]int{}, linkEpochs: map[string]int{}, linkUp: map[string]bool{}, lastDelivery: map[string]time.Duration{},
 		byEntryID: map[EntryID]*simPurge{}, guaranteedPurgeTimes: map[string]*[simURLs]int{}, delay: 5 * time.Millisecond, jitter: 30 * time.Millisecond,
-		streamLoss: 0.01, dropRate: 0.01, gossipLoss: 0.1, tick: 100 * time.Millisecond, cfg: defaultReplicationConfig}
-	s.cfg.omitRetiredLogAfter, s.cfg.gracePeriod = 24*24*time.Hour, 2500*time.Millisecond // two days are skipped per second
+		streamLoss: 0.01, dropRate: 0.01, gossipLoss: 0.1, tickInterval: 100 * time.Millisecond, cfg: defaultReplicationConfig}
+	s.cfg.omitRetiredLogAfter, s.cfg.evictionGracePeriod = 24*24*time.Hour, 2500*time.Millisecond // two days are skipped per second
 	for i := range nodes {
 		n := &simNode{name: fmt.Sprintf("n%02d", i), fsys: newMemFS(s.rng.Uint64()), disk: &simDisk{}, reachable: map[string]bool{}, reportedPositions: map[Incarnation]uint64{}, reportedCatchUpTargets: map[Incarnation]uint64{}, evictedLogs: map[Incarnation]uint64{}}
 		s.nodes, s.byName[n.name], s.guaranteedPurgeTimes[n.name] = append(s.nodes, n), n, &[simURLs]int{}
@@ -168,8 +168,8 @@ func (s *sim) start(n *simNode) {
 		s.failure = fmt.Sprintf("%s does not start: %v", n.name, err)
 		return
 	}
-	if n.disk.owner != l.Incarnation() {
-		n.disk.owner, n.disk.objects = l.Incarnation(), nil
+	if n.disk.logIncarnation != l.Incarnation() {
+		n.disk.logIncarnation, n.disk.objects = l.Incarnation(), nil
 		n.loseLog()
 		n.reportedPositions, n.reportedCatchUpTargets, n.evictedLogs = map[Incarnation]uint64{}, map[Incarnation]uint64{}, map[Incarnation]uint64{}
 	}
@@ -193,9 +193,9 @@ func (s *sim) start(n *simNode) {
 			s.updateMembers(n)
 		}
 		s.step(n, event{kind: evTick})
-		s.afterIfAlive(n, s.tick, tick)
+		s.afterIfAlive(n, s.tickInterval, tick)
 	}
-	s.afterIfAlive(n, time.Duration(s.rng.Int64N(int64(s.tick))), tick)
+	s.afterIfAlive(n, time.Duration(s.rng.Int64N(int64(s.tickInterval))), tick)
 	for _, other := range s.nodes {
 		s.updateLink(n, other)
 	}
@@ -263,12 +263,12 @@ func (s *sim) perform(n *simNode, a action) {
 	switch a.kind {
 	case doSend:
 		s.checkSentPosition(n, a.message)
-		s.stream(n, s.byName[a.to], a.message)
+		s.sendOnStream(n, s.byName[a.to], a.message)
 	case doBroadcast:
 		for _, msg := range encodeEntries(a.rawEntries, 64<<10) {
 			for _, other := range s.nodes {
 				if other != n {
-					s.stream(n, other, msg)
+					s.sendOnStream(n, other, msg)
 				}
 			}
 			if len(msg) <= 1024 {
@@ -281,13 +281,13 @@ func (s *sim) perform(n *simNode, a action) {
 		}
 	case doServe:
 		for _, msg := range catchUpMessages(n.log, a.id, a.offset) {
-			s.stream(n, s.byName[a.to], msg)
+			s.sendOnStream(n, s.byName[a.to], msg)
 		}
 	case doFence:
 		n.cache.order++
-		n.cache.fence = n.cache.order
+		n.cache.fenceOrder = n.cache.order
 	case doUnfence:
-		n.cache.fence = 0
+		n.cache.fenceOrder = 0
 	case doWriteHead:
 		for _, log := range a.update.evictedLogs {
 			n.evictedLogs[log] = max(n.evictedLogs[log], n.log.durableNumber(log))
@@ -321,7 +321,7 @@ func (s *sim) purgeAllAndSkipMissed(n *simNode, a action) {
 }
 
 func (s *sim) wallClock(n *simNode) time.Time {
-	return simEpoch.Add(s.now + n.skew + s.wallClockOffset)
+	return simEpoch.Add(s.now + n.clockSkew + s.wallClockOffset)
 }
 
 func (l *Log) durableNumber(log Incarnation) uint64 {
@@ -405,7 +405,7 @@ func (s *sim) commit(n *simNode) {
 
 // stream delivers messages in order. A lost segment is retransmitted after a delay, and holds up later
 // messages.
-func (s *sim) stream(from, to *simNode, msg []byte) {
+func (s *sim) sendOnStream(from, to *simNode, msg []byte) {
 	w := linkKey(from, to)
 	if !from.reachable[to.name] || s.rng.Float64() < s.dropRate {
 		return
@@ -447,7 +447,7 @@ func (s *sim) receive(to, from *simNode, msg []byte) (isNew bool) {
 		return false
 	}
 	for _, e := range m.entries {
-		isNew = isNew || to.up && !to.machine.has(e.Source)
+		isNew = isNew || to.up && !to.machine.isAppliedOrInFlight(e.Source)
 	}
 	s.step(to, event{kind: evMessage, from: from.name, message: m})
 	return isNew
@@ -459,7 +459,7 @@ func (s *sim) purge(n *simNode) { s.purgeURL(n, s.rng.IntN(simURLs)) }
 func (s *sim) purgeURL(n *simNode, url int) {
 	p := &pendingPurge{done: make(chan struct{})}
 	p.entry = Entry{Time: time.UnixMilli(s.wallClock(n).UnixMilli()).UTC(), Actor: "sim", Purges: []purged.Purge{{Kind: purged.URL, Scheme: "http", Host: "a.test", Name: fmt.Sprintf("/%d", url)}}}
-	p.raw = appendEntry(nil, &p.entry)
+	p.rawEntry = appendEntry(nil, &p.entry)
 	s.contentClock++
 	made := s.contentClock
 	if n.log.submit(context.Background(), p) != nil {
@@ -481,7 +481,7 @@ func (s *sim) commitOwn(n *simNode, p *pendingPurge, url, made int, began time.D
 	if p.err != nil {
 		return
 	}
-	purge := &simPurge{source: p.entry.Source, url: url, createdAt: made, time: p.entry.Time, at: began, appliedAt: map[string]time.Duration{n.name: s.now}}
+	purge := &simPurge{source: p.entry.Source, url: url, createdAt: made, wallTime: p.entry.Time, simTime: began, appliedAt: map[string]time.Duration{n.name: s.now}}
 	s.purges = append(s.purges, purge)
 	s.byEntryID[purge.source] = purge
 	n.reportedPositions[purge.source.Log] = max(n.reportedPositions[purge.source.Log], purge.source.Number)
@@ -507,11 +507,11 @@ func (s *sim) recordPurgeGuarantee(node string, p *simPurge) {
 func (s *sim) checkReceipts(n *simNode) {
 	if n.up {
 		for _, p := range s.purges[max(0, len(s.purges)-30):] {
-			if !n.machine.has(p.source) {
+			if !n.machine.isAppliedOrInFlight(p.source) {
 				continue
 			}
 			converged := true
-			for _, state := range n.machine.peerStates(p.source, p.time) {
+			for _, state := range n.machine.peerStates(p.source, p.wallTime) {
 				if state.state == Applied || state.state == Fenced {
 					s.recordPurgeGuarantee(state.name, p)
 					s.listedNodeCount++
@@ -539,7 +539,7 @@ func (s *sim) checkNotServed(n *simNode, purgedAt *[simURLs]int, reason string) 
 		return
 	}
 	for _, o := range n.disk.objects {
-		if n.cache.live(o) && o.order >= n.cache.fence && max(o.fetchedAt, o.lostPurgeAt) < purgedAt[o.url] {
+		if n.cache.isUnpurged(o) && o.order >= n.cache.fenceOrder && max(o.fetchedAt, o.lostPurgeAt) < purgedAt[o.url] {
 			s.failure = fmt.Sprintf("%v: %s serves /%d of %d, purged at %d: %s", s.now, n.name, o.url, o.fetchedAt, purgedAt[o.url], reason)
 		}
 	}

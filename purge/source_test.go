@@ -52,14 +52,14 @@ func (s *sim) wantAllPurges() {
 	}
 	for _, p := range s.purges[max(0, len(s.purges)-s.cfg.missedLogsLimit()):] {
 		for _, n := range s.nodes {
-			if !n.machine.has(p.source) {
-				s.t.Fatalf("%s lacks %v, made at %v", n.name, p.source, p.at)
+			if !n.machine.isAppliedOrInFlight(p.source) {
+				s.t.Fatalf("%s lacks %v, made at %v", n.name, p.source, p.simTime)
 			}
 		}
 		by := s.nodes[s.rng.IntN(len(s.nodes))]
-		for _, state := range by.machine.peerStates(p.source, p.time) {
+		for _, state := range by.machine.peerStates(p.source, p.wallTime) {
 			if state.state != Applied {
-				s.t.Fatalf("%s says that %v, made at %v, is %s on %s", by.name, p.source, p.at, state.state, state.name)
+				s.t.Fatalf("%s says that %v, made at %v, is %s on %s", by.name, p.source, p.simTime, state.state, state.name)
 			}
 		}
 	}
@@ -70,7 +70,7 @@ func (s *sim) wantIdle() {
 	s.t.Helper()
 	for _, n := range s.nodes {
 		m := n.machine
-		if barrier := m.barrier(0); len(m.logs) > m.cfg.logsMax || len(n.log.positions) > m.cfg.logsMax || len(barrier) > 18 {
+		if barrier := m.encodeBarrier(0); len(m.logs) > m.cfg.logsMax || len(n.log.positions) > m.cfg.logsMax || len(barrier) > 18 {
 			s.t.Fatalf("%s knows %d logs, %d durably; its barrier has %d bytes", n.name, len(m.logs), len(n.log.positions), len(barrier))
 		}
 		for _, p := range m.peers {
@@ -86,7 +86,7 @@ func (s *sim) wantIdle() {
 func rollingRestarts(t *testing.T, seed uint64, batch, purgers int) {
 	s := newSim(t, seed, 64)
 	s.keepReceipts()
-	s.tick, s.gossipLoss = 250*time.Millisecond, 0.5
+	s.tickInterval, s.gossipLoss = 250*time.Millisecond, 0.5
 	for _, n := range s.nodes { // skipping discovery makes the simulation much faster
 		for name := range s.byName {
 			n.members[name] = true
@@ -253,7 +253,7 @@ func TestRestoreFromBeforeLogEviction(t *testing.T) {
 	s.wantIdle()
 	s.restore(s.nodes[2], image)
 	s.run(s.now + 10*time.Second)
-	s.check("the purged page is gone", !served() && !s.fenced(2) && len(s.nodes[2].fullPurges) == 1)
+	s.check("the purged page is gone", !served() && !s.allFenced(2) && len(s.nodes[2].fullPurges) == 1)
 	s.check(fmt.Sprint("the others keep their caches: ", s.nodes[0].fullPurges, s.nodes[1].fullPurges), len(s.nodes[0].fullPurges)+len(s.nodes[1].fullPurges) == 0)
 	s.check("and fetch no old purge again", s.nodes[1].log.stats.Asked.Load() == 0)
 }
@@ -290,6 +290,6 @@ func TestNodeRevertedWithItsMemoryCatchesUp(t *testing.T) {
 	s.partition()
 	s.run(s.now + 5*time.Minute)
 	if served() {
-		t.Error("the purged page is still served; fenced:", s.fenced(2))
+		t.Error("the purged page is still served; fenced:", s.allFenced(2))
 	}
 }

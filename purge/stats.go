@@ -47,4 +47,4 @@ type Stats struct {
 }
 
 // LostAt returns when Open found the log lost, or the zero time.
-func (l *Log) LostAt() time.Time { return l.lostAt }
+func (l *Log) LostAt() time.Time { return l.lossDetectedAt }

@@ -13,7 +13,7 @@ const sweptEntriesPerFrame = 10_000
 // recordSweepProgress records the sweep's progress in the log, and trims the log.
 func (l *Log) recordSweepProgress() {
 	l.mu.Lock()
-	apply := l.applier
+	apply := l.cache
 	l.mu.Unlock()
 	if apply == nil {
 		return
@@ -71,8 +71,8 @@ func (l *Log) writeSweepRecord(order uint64, at int64, all []sweepCount) error {
 		return err
 	}
 	n := sweepRecord{order, l.Boot(), at, all}
-	l.frame = appendSweepRecord(beginFrame(l.frame[:0], frameSwept), &n)
-	if err := l.append(l.segments[len(l.segments)-1], l.frame); err != nil {
+	l.frameBuffer = appendSweepRecord(beginFrame(l.frameBuffer[:0], frameSwept), &n)
+	if err := l.append(l.segments[len(l.segments)-1], l.frameBuffer); err != nil {
 		return err
 	}
 	l.sweptBoot = n.boot
@@ -166,7 +166,7 @@ func (l *Log) trimmableSegment() (*segment, int) {
 	if l.index[n-1].sweptAt == 0 {
 		return nil, 0
 	}
-	switch old := time.Now().Add(-l.tuning.receiptAge).UnixMilli(); {
+	switch old := time.Now().Add(-l.tuning.receiptTTL).UnixMilli(); {
 	case len(l.index)-n >= l.tuning.receiptsMin, l.index[n-1].time < old:
 	case l.stats.Bytes.Load() > l.tuning.logBytes/2:
 		l.stats.ReceiptsEarly.Add(uint64(n))

@@ -17,9 +17,9 @@ import (
 
 // cidrMap maps networks to locations. It is immutable once compiled.
 type cidrMap struct {
-	values []Location // index 0 means "not in the map"
-	v4     ranges[uint32]
-	v6     ranges[u128]
+	locations []Location // index 0 means "not in the map"
+	v4        ranges[uint32]
+	v6        ranges[u128]
 }
 
 // u128 is an IPv6 address as a number.
@@ -27,8 +27,8 @@ type u128 struct{ hi, lo uint64 }
 
 // ranges divides the address space into ranges: values[i] applies from starts[i] up to starts[i+1].
 type ranges[N any] struct {
-	starts []N
-	values []uint32
+	starts          []N
+	locationIndexes []uint32
 	// bucketStart narrows the binary search. For each value of the leading 16 bits, it holds the index
 	// of the first range that starts at or after that value.
 	bucketStart []uint32
@@ -36,8 +36,8 @@ type ranges[N any] struct {
 
 // mapEntry is a network from the map file and the index of its location.
 type mapEntry struct {
-	network netip.Prefix
-	value   uint32
+	network       netip.Prefix
+	locationIndex uint32
 }
 
 // compile builds the IPv4 and IPv6 ranges from the entries.
@@ -91,7 +91,7 @@ func (m *cidrMap) internValue(index map[string]uint32, text string) (uint32, err
 	if v, ok := index[text]; ok {
 		return v, nil
 	}
-	if len(m.values) > mapValuesMax {
+	if len(m.locations) > mapValuesMax {
 		return 0, fmt.Errorf("more than %d distinct PoPs and coordinates", mapValuesMax)
 	}
 	location := Location{Source: "map"}
@@ -105,8 +105,8 @@ func (m *cidrMap) internValue(index map[string]uint32, text string) (uint32, err
 		location.Site = strings.Clone(text)
 		location.Prefer, location.PreferBy = []string{location.Site}, "its network"
 	}
-	m.values = append(m.values, location)
-	v := uint32(len(m.values) - 1)
+	m.locations = append(m.locations, location)
+	v := uint32(len(m.locations) - 1)
 	index[strings.Clone(text)] = v
 	return v, nil
 }
@@ -130,11 +130,11 @@ func flatten[N comparable](all []mapEntry, number func(netip.Addr) N, next func(
 	var r ranges[N]
 	put := func(start N, value uint32) {
 		if n := len(r.starts); n > 0 && r.starts[n-1] == start {
-			r.values[n-1] = value
-		} else if n == 0 && value == 0 || n > 0 && r.values[n-1] == value {
+			r.locationIndexes[n-1] = value
+		} else if n == 0 && value == 0 || n > 0 && r.locationIndexes[n-1] == value {
 			return
 		} else {
-			r.starts, r.values = append(r.starts, start), append(r.values, value)
+			r.starts, r.locationIndexes = append(r.starts, start), append(r.locationIndexes, value)
 		}
 	}
 	var open []mapEntry // stack of enclosing networks, innermost last
@@ -147,7 +147,7 @@ func flatten[N comparable](all []mapEntry, number func(netip.Addr) N, next func(
 		}
 		value := uint32(0)
 		if len(open) > 0 {
-			value = open[len(open)-1].value
+			value = open[len(open)-1].locationIndex
 		}
 		put(end, value)
 	}
@@ -156,12 +156,12 @@ func flatten[N comparable](all []mapEntry, number func(netip.Addr) N, next func(
 			pop()
 		}
 		open = append(open, entry)
-		put(number(entry.network.Addr()), entry.value)
+		put(number(entry.network.Addr()), entry.locationIndex)
 	}
 	for len(open) > 0 {
 		pop()
 	}
-	r.starts, r.values = slices.Clip(r.starts), slices.Clip(r.values)
+	r.starts, r.locationIndexes = slices.Clip(r.starts), slices.Clip(r.locationIndexes)
 	return r
 }
 
@@ -198,7 +198,7 @@ func (m *cidrMap) Locate(addr netip.Addr) (*Location, netip.Prefix) {
 		a := addrToUint32(addr)
 		i := m.v4.search(a, uint16(a>>16), func(a, b uint32) bool { return a < b })
 		if i >= 0 {
-			value = m.v4.values[i]
+			value = m.v4.locationIndexes[i]
 			if start := m.v4.starts[i]; start > 0 {
 				length = max(length, bits.LeadingZeros32(a^(start-1))+1)
 			}
@@ -210,7 +210,7 @@ func (m *cidrMap) Locate(addr netip.Addr) (*Location, netip.Prefix) {
 		a := addrToU128(addr)
 		i := m.v6.search(a, uint16(a.hi>>48), u128.less)
 		if i >= 0 {
-			value = m.v6.values[i]
+			value = m.v6.locationIndexes[i]
 			if start := m.v6.starts[i]; start != (u128{}) {
 				lo, borrow := bits.Sub64(start.lo, 1, 0)
 				length = max(length, a.commonPrefixLen(u128{start.hi - borrow, lo})+1)
@@ -220,7 +220,7 @@ func (m *cidrMap) Locate(addr netip.Addr) (*Location, netip.Prefix) {
 			length = max(length, a.commonPrefixLen(m.v6.starts[i+1])+1)
 		}
 	}
-	return &m.values[value], netip.PrefixFrom(addr, length)
+	return &m.locations[value], netip.PrefixFrom(addr, length)
 }
 
 func (a u128) less(b u128) bool { return a.hi < b.hi || a.hi == b.hi && a.lo < b.lo }

@@ -21,7 +21,7 @@ func (l *Locator) Country(addr netip.Addr) string {
 			return code
 		}
 	}
-	if l.builtin {
+	if l.useBuiltinTable {
 		return BuiltinCountry(addr)
 	}
 	return ""
@@ -72,7 +72,7 @@ func (d *database) countryOf(addr netip.Addr) string {
 	if !found.Found() {
 		return ""
 	}
-	record := d.records.CursorAt(uint(found.Offset()))
+	record := d.recordDecoder.CursorAt(uint(found.Offset()))
 	if d.hasFlatLayout {
 		return cmp.Or(codeAt(record, "country_code"), codeAt(record, "country"))
 	}

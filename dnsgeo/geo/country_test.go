@@ -9,7 +9,7 @@ import (
 func TestBuiltinAtAddressSpaceBoundaries(t *testing.T) {
 	for _, text := range []string{"0.0.0.0", "255.255.255.255", "::", "ffff:ffff:ffff:ffff:ffff:ffff:ffff:ffff", "2606:4700::1"} {
 		addr := netip.MustParseAddr(text)
-		location, network := (&Locator{builtin: true}).Locate(addr, nil)
+		location, network := (&Locator{useBuiltinTable: true}).Locate(addr, nil)
 		t.Logf("%s: %s %v", text, location.Country, network)
 		// The built-in table has no prefix lengths, so Locate assumes a typical client network.
 		if want := map[bool]int{true: 24, false: 56}[addr.Is4()]; network.Bits() != want || !network.Contains(addr) {

@@ -27,7 +27,7 @@ const databaseBytesMax = 1 << 30
 // file would crash the process.
 type database struct {
 	reader        *maxminddb.Reader
-	records       *mmdbdata.Decoder
+	recordDecoder *mmdbdata.Decoder
 	hasFlatLayout bool // records have the layout of flatRecord
 	// cache holds decoded records, indexed by a hash of their offset. It needs no lock, because
 	// concurrent lookups of one record store equal values.
@@ -105,7 +105,7 @@ func openDatabase(path string) (*database, error) {
 	if err != nil {
 		return nil, fmt.Errorf("is not a MaxMind database, or is truncated: %w", err)
 	}
-	d := &database{reader: reader, records: newDataDecoder(data, &reader.Metadata)}
+	d := &database{reader: reader, recordDecoder: newDataDecoder(data, &reader.Metadata)}
 	return d, d.detectLayout()
 }
 

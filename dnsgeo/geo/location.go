@@ -40,20 +40,20 @@ type Locator struct {
 	// MapFileLocations lists the distinct locations in the operator's map.
 	MapFileLocations []Location
 
-	table     *cidrMap // nil without a map
-	databases []*database
-	builtin   bool
+	mapFile         *cidrMap // nil without a map
+	databases       []*database
+	useBuiltinTable bool
 }
 
 // Load reads the map file, unless its path is "", and the databases into memory.
 func Load(mapFile string, databases []string, builtin bool) (*Locator, error) {
-	l := &Locator{HasCountries: builtin, builtin: builtin}
+	l := &Locator{HasCountries: builtin, useBuiltinTable: builtin}
 	if mapFile != "" {
 		var err error
-		if l.table, err = readMapFile(mapFile); err != nil {
+		if l.mapFile, err = readMapFile(mapFile); err != nil {
 			return nil, fmt.Errorf("map: %w", err)
 		}
-		l.MapFileLocations = l.table.values[1:]
+		l.MapFileLocations = l.mapFile.locations[1:]
 	}
 	for _, path := range databases {
 		d, err := openDatabase(path)
@@ -75,8 +75,8 @@ func Load(mapFile string, databases []string, builtin bool) (*Locator, error) {
 // prefix of the sources consulted. It skips a map entry that names a PoP for which hasSite is false.
 func (l *Locator) Locate(addr netip.Addr, hasSite func(name string) bool) (location Location, _ netip.Prefix) {
 	bits := 0
-	if l.table != nil {
-		found, network := l.table.Locate(addr)
+	if l.mapFile != nil {
+		found, network := l.mapFile.Locate(addr)
 		bits = network.Bits()
 		if found.Source != "" && (found.Site == "" || hasSite(found.Site)) {
 			return *found, network
@@ -88,7 +88,7 @@ func (l *Locator) Locate(addr netip.Addr, hasSite func(name string) bool) (locat
 		location.merge(found)
 	}
 	code := location.Country
-	if l.builtin && !location.HasPoint && code == "" {
+	if l.useBuiltinTable && !location.HasPoint && code == "" {
 		code, bits = iploc.IPCountry(addr), max(bits, NetworkBits(addr)) // the table has no prefixes
 	}
 	if !location.HasPoint || location.Continent == "" {

@@ -40,7 +40,7 @@ func readMapFile(path string) (*cidrMap, error) {
 }
 
 func parseMap(text, path string) (*cidrMap, error) {
-	m := &cidrMap{values: make([]Location, 1)}
+	m := &cidrMap{locations: make([]Location, 1)}
 	index := map[string]uint32{}
 	var all []mapEntry
 	var columns headerRow
