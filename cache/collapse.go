@@ -46,7 +46,7 @@ func (c *Cache) startBackground(f *fill) bool {
 		fd.closeByValue()
 	}
 	if joined != nil {
-		reader.leave()
+		reader.detach()
 	}
 	return joinedAs == roleLeader
 }
@@ -60,7 +60,7 @@ func (x *exchange) fetch(fd lookupResult, d decision) bool {
 	}
 	own := x.cache.prepareFill(x.r, fd, part)
 	own.joinOnly = d.joinOnly
-	f, reader, joinedAs := x.cache.joinOrStart(own, fd.key, d.collapse && !x.r.AcceptsEvents())
+	f, reader, joinedAs := x.cache.joinOrStart(own, fd.key, d.mayCollapse && !x.r.AcceptsEvents())
 	leader := joinedAs == roleLeader
 	if !leader {
 		fd.closeByValue()
@@ -72,7 +72,7 @@ func (x *exchange) fetch(fd lookupResult, d decision) bool {
 		x.pass(fd.fwd, "fills-refused")
 		return false
 	}
-	defer reader.leave()
+	defer reader.detach()
 	x.r.Outcome = message.Outcome{Fwd: fd.fwd, Collapsed: !leader}
 	x.awaitVerdict(f, leader)
 	if x.reloadHandled && !leader && f.verdict != verdictReadFromFill {
@@ -124,7 +124,7 @@ func (x *exchange) awaitVerdict(f *fill, leader bool) {
 // sendFromFill serves the request from the fill's growing body. It reports true if the response does not suit the
 // request and the lookup must be repeated.
 func (x *exchange) sendFromFill(f *fill, reader *follower, leader bool) bool {
-	if !leader && x.order > f.order && x.cache.purgedInFlight(f) {
+	if !leader && x.arrivalOrder > f.order && x.cache.purgedInFlight(f) {
 		return true
 	}
 	if why := x.unsuitableReason(f.resp); why != "" && (!leader || why == "precondition") {
@@ -168,7 +168,7 @@ func (x *exchange) sendFillBody(f *fill, reader *follower, a *policy.Selection, 
 	compressed, state := x.useCompressedForFill(f, a, now)
 	if state == copyFound {
 		defer compressed.Close()
-		reader.leave()
+		reader.detach()
 	}
 	switch {
 	case x.conds.Decompress:
@@ -214,7 +214,7 @@ func (c *Cache) prepareFill(r *message.Request, fd lookupResult, part *slice) *f
 			fd.varyMarker.Covers([]string{"host"}) || fd.varyMarker.Covers([]string{"x-forwarded-host"})
 	}
 	f.lookup, f.slice, f.hasManifest, f.length = fd, part, hasManifest, -1
-	f.ready = make(chan struct{})
+	f.verdictReady = make(chan struct{})
 	f.peer.hop = c.nextHop(r, part)
 	return f
 }
@@ -255,7 +255,7 @@ func (c *Cache) joinOrStart(f *fill, key string, shared bool) (*fill, *follower,
 	c.trackInFlight(f)
 	f.ctx, f.cancel = context.WithCancel(c.backgroundCtx)
 	if shared {
-		f.joinKey, f.keys, c.fills[key] = key, []string{key}, f
+		f.joinKey, f.registeredKeys, c.fills[key] = key, []string{key}, f
 	}
 	c.stats.Fills.Add(1)
 	c.fillsWG.Add(1)
@@ -269,17 +269,17 @@ func (c *Cache) unregister(f *fill) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.removeFromJoinable(f)
-	c.inFlight.remove(f)
+	c.inFlightFetches.remove(f)
 }
 
 // removeFromJoinable stops requests from joining f. The caller holds mu.
 func (c *Cache) removeFromJoinable(f *fill) {
-	for _, key := range f.keys {
+	for _, key := range f.registeredKeys {
 		if c.fills[key] == f {
 			delete(c.fills, key)
 		}
 	}
-	f.keys = nil
+	f.registeredKeys = nil
 }
 
 // addJoinKey lets others join a shared fill under one more key.
@@ -287,6 +287,6 @@ func (c *Cache) addJoinKey(f *fill, key string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if f.joinKey != "" && c.fills[key] == nil && !f.superseded.Load() {
-		f.keys, c.fills[key] = append(f.keys, key), f
+		f.registeredKeys, c.fills[key] = append(f.registeredKeys, key), f
 	}
 }

@@ -411,12 +411,12 @@ func TestFailedFillIsNotJoined(t *testing.T) {
 	withFixture(t, func(t *testing.T, b *fixture) {
 		c, r := b.cache, b.request("GET", "/a")
 		f := c.newFill(r, 0)
-		f.ready, f.joinKey, f.keys = make(chan struct{}), "key", []string{"key"}
+		f.verdictReady, f.joinKey, f.registeredKeys = make(chan struct{}), "key", []string{"key"}
 		c.mu.Lock()
 		c.trackInFlight(f)
 		c.fills["key"] = f
 		c.mu.Unlock()
-		f.fail(errors.New("refused"))
+		f.serveStaleOrFail(errors.New("refused"))
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if c.fills["key"] != nil {

@@ -48,7 +48,7 @@ type codingModel struct {
 // more during revalidation.
 const replacedVersionMaxAge = 71 * time.Second
 
-func (m *codingModel) change(path string) {
+func (m *codingModel) addVersion(path string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	old := m.versions[path]
@@ -102,11 +102,11 @@ func (m *codingModel) step() {
 	path := fmt.Sprint("/", m.rnd.IntN(3))
 	switch m.rnd.IntN(12) {
 	case 0:
-		m.change(path)
+		m.addVersion(path)
 	case 1:
 		time.Sleep(time.Duration(m.rnd.IntN(15_000)) * time.Millisecond)
 	case 2:
-		m.change(path)
+		m.addVersion(path)
 		post := m.fixture.request("POST", path)
 		post.HasBody = true
 		m.fixture.do(context.Background(), post)
@@ -250,7 +250,7 @@ func TestCodingModel(t *testing.T) {
 				versions: map[string][]*resourceVersion{}, minVersion: map[string]int{}, seenETags: map[string][]string{}}
 			m.fixture.origin.handlers[""] = m.respond
 			for i := range 3 {
-				m.change(fmt.Sprint("/", i))
+				m.addVersion(fmt.Sprint("/", i))
 			}
 			for range 300 {
 				if m.step(); t.Failed() {

@@ -50,7 +50,7 @@ func isPersonalKey(rt *route.Route, key string) bool {
 }
 
 // canStream reports whether the recipient is a client that would notice a truncated body of unknown length.
-func (x *exchange) canStream() bool { return x.peer == nil && x.httpReq.ProtoAtLeast(1, 1) }
+func (x *exchange) canStream() bool { return x.peerWriter == nil && x.httpReq.ProtoAtLeast(1, 1) }
 
 // sendCompressedStream sends p, which is stored under key, and compresses its body on the way. If that
 // is not allowed or a limit is reached, it sends nothing and reports false.

@@ -286,7 +286,7 @@ func TestPersonalResponsesAreNotStreamed(t *testing.T) {
 		for _, size := range []int{2000, 1<<20 + 1} { // the larger body does not fit in the store
 			synctest.Test(t, func(t *testing.T) {
 				b, text := newFixture(t, route.Host{}, false), make([]byte, size)
-				if err := b.step("rules", "r", nil, map[string][]byte{"r": []byte(tt.rules)}); err != nil {
+				if err := b.runStoryStep("rules", "r", nil, map[string][]byte{"r": []byte(tt.rules)}); err != nil {
 					t.Fatal(err)
 				}
 				defer b.blockCompression()()

@@ -34,14 +34,14 @@ type decision struct {
 	detail string
 
 	serve             func(*proxy.Responder) // for stepProxy
-	collapse          bool                   // for stepFetch and stepReload: other requests may share the fetch
+	mayCollapse       bool                   // for stepFetch and stepReload: other requests may share the fetch
 	joinOnly          bool                   // for stepFetch: the request may join a fill, but not start one
 	offset            int64                  // for stepFetchRange: the start of the range
 	uncacheableReason string                 // why a recent response for the key was not stored
 }
 
 // classify chooses the first step, from the request alone.
-func (x *exchange) classify() decision {
+func (x *exchange) firstStep() decision {
 	r := x.r
 	switch serve, why := x.cache.proxy.Handler(r); {
 	case serve != nil:
@@ -77,7 +77,7 @@ func (x *exchange) decide(fd *lookupResult, now int64, has func(key string) bool
 
 func (x *exchange) decideStored(fd *lookupResult, now int64, has func(key string) bool) decision {
 	use, fwd := x.conds.Use(x.r, fd.resp, now)
-	if x.peer != nil && fd.resp.Usable(now) != policy.UseFresh {
+	if x.peerWriter != nil && fd.resp.Usable(now) != policy.UseFresh {
 		use, fwd = policy.UseValidate, message.FwdStale
 	}
 	switch why := x.unsuitableReason(fd.resp); {
@@ -89,7 +89,7 @@ func (x *exchange) decideStored(fd *lookupResult, now int64, has func(key string
 	case fd.resp.Sliced() && fd.resp.Salt() == x.confirmedManifestSalt:
 		return decision{step: stepHit}
 	case use != policy.UseValidate && !x.reloadHandled && x.conds.RequestsReload(x.r, fd.resp, now) && x.cache.mayReload(fd.key):
-		return decision{step: stepReload, fwd: message.FwdRequest, collapse: !x.cache.needsGuestFetch(x.r, fd.resp)}
+		return decision{step: stepReload, fwd: message.FwdRequest, mayCollapse: !x.cache.needsGuestFetch(x.r, fd.resp)}
 	case use == policy.UseFresh:
 		return decision{step: stepHit}
 	case use == policy.UseStale && x.cache.mayRevalidateInBackground(x.r, fd):
@@ -97,7 +97,7 @@ func (x *exchange) decideStored(fd *lookupResult, now int64, has func(key string
 	case use == policy.UseStale:
 		fwd = message.FwdStale
 	}
-	return decision{step: stepFetch, fwd: fwd, collapse: !x.noCollapse && !x.cache.needsGuestFetch(x.r, fd.resp)}
+	return decision{step: stepFetch, fwd: fwd, mayCollapse: !x.noCollapse && !x.cache.needsGuestFetch(x.r, fd.resp)}
 }
 
 func (x *exchange) decideMiss(fd *lookupResult) decision {
@@ -120,7 +120,7 @@ func (x *exchange) decideMiss(fd *lookupResult) decision {
 		}
 		return decision{step: stepFetchRange, fwd: fd.fwd, offset: offset}
 	}
-	return decision{step: stepFetch, fwd: fd.fwd, collapse: !private && !x.noCollapse}
+	return decision{step: stepFetch, fwd: fd.fwd, mayCollapse: !private && !x.noCollapse}
 }
 
 // unsuitableReason returns why a stored response, fresh or not, cannot serve this request, or "" if it
@@ -131,7 +131,7 @@ func (x *exchange) unsuitableReason(p *policy.Response) string {
 		return "authorization"
 	case !x.conds.MetBy(p):
 		return "precondition"
-	case p.Sliced() && x.peer == nil && policy.MustDecompress(x.r, p):
+	case p.Sliced() && x.peerWriter == nil && policy.MustDecompress(x.r, p):
 		return "coding" // slices are not decompressed; the origin may have another coding
 	}
 	return ""

@@ -117,18 +117,18 @@ func TestOnlyCorruptSliceIsRefetched(t *testing.T) {
 				}
 				bad, path, at := findSlice(t, b, parts)
 				damage(t, path, at)
-				before := len(o.ranges)
+				before := len(o.requestedRanges)
 				whole()
-				requested := o.ranges[before:]
+				requested := o.requestedRanges[before:]
 				if !slices.Contains(requested, fmt.Sprintf("bytes=%d-%d", bad<<20, (bad+1)<<20-1)) {
 					t.Error("slice", bad, "is lost; asked for", requested)
 				}
 				if most := map[bool]int{true: 4, false: 1}[name == "cut off"]; len(requested) > most { // the truncated file held up to four slices
 					t.Error("slice", bad, "is lost; asked for", requested)
 				}
-				before = len(o.ranges)
-				if whole(); len(o.ranges) != before {
-					t.Error("still asked for", o.ranges[before:])
+				before = len(o.requestedRanges)
+				if whole(); len(o.requestedRanges) != before {
+					t.Error("still asked for", o.requestedRanges[before:])
 				}
 			})
 		})

@@ -53,7 +53,7 @@ type Copy struct {
 // Explain reports what would happen to r now. r must have its route.
 func (c *Cache) Explain(r *message.Request) Explanation {
 	x := c.newExchange(nil, nil, r)
-	d := x.classify()
+	d := x.firstStep()
 	if d.step == stepGraphQL {
 		if r.Method == http.MethodPost {
 			return Explanation{Action: ActionFetch, Why: "graphql-post"} // the outcome depends on the request body

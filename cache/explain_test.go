@@ -30,7 +30,7 @@ func TestExplainPredictsHits(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 31))
 			b := newFixture(t, parseHost(t, fmt.Sprintf("cache: {request_directives: %v}", seed%2 == 0)), seed%4 != 0)
-			o := &randomOrigin{seed: seed, attempts: map[int]int{}}
+			o := &randomOrigin{seed: seed, attemptsByRequest: map[int]int{}}
 			b.origin.handlers[""] = o.respond
 			target := 0
 			for id := range 300 {

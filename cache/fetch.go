@@ -39,13 +39,13 @@ func (f *fill) run() {
 	}
 	resp, err := f.fetchResponse()
 	switch {
-	case fetchFailed(resp, err) && f.fallBack(resp, err):
+	case fetchFailed(resp, err) && f.tryFallbacks(resp, err):
 		err = nil
 	case err == nil:
-		err = f.decide(resp)
+		err = f.decideVerdict(resp)
 	}
 	if err != nil {
-		f.fail(err)
+		f.serveStaleOrFail(err)
 	}
 	if f.verdict != verdictUnstored { // otherwise the leader cancels it
 		f.cancel()
@@ -57,7 +57,7 @@ func (f *fill) run() {
 // otherwise the key's. After a wrong guess the request is repeated.
 func (f *fill) fetchResponse() (*proxy.Response, error) {
 	r := f.request
-	resp, err := f.forward(f.ctx, f.slice, f.lookup.validators())
+	resp, err := f.fetchUpstream(f.ctx, f.slice, f.lookup.validators())
 	if err != nil || cachekey.PrimaryHost(r) == r.Host {
 		return resp, err
 	}
@@ -68,7 +68,7 @@ func (f *fill) fetchResponse() (*proxy.Response, error) {
 		return resp, nil
 	}
 	_ = resp.Body.Close()
-	return f.forward(f.ctx, f.slice, nil)
+	return f.fetchUpstream(f.ctx, f.slice, nil)
 }
 
 // fullResponseHeader returns resp's header with a 206 or 304 status replaced by 200.
@@ -90,7 +90,7 @@ func (f *fill) fetchOrigin(ctx context.Context, part *slice, conditions []messag
 }
 
 // decide sets the fill's verdict from the response header and handles the body.
-func (f *fill) decide(resp *proxy.Response) error {
+func (f *fill) decideVerdict(resp *proxy.Response) error {
 	c, rt := f.cache, f.request.Route
 	f.fwdStatus = resp.Code
 	prior := f.responseToRevalidate()
@@ -105,10 +105,10 @@ func (f *fill) decide(resp *proxy.Response) error {
 			prior = nil
 		} // The 304 cannot be used, so fetch the full response.
 		if prior == nil {
-			f.restart()
+			f.restartAfterPurge()
 		}
 		var err error
-		if resp, err = f.forward(f.ctx, f.slice, nil); err != nil {
+		if resp, err = f.fetchUpstream(f.ctx, f.slice, nil); err != nil {
 			return err
 		}
 		f.fwdStatus = resp.Code
@@ -135,7 +135,7 @@ func (f *fill) decide(resp *proxy.Response) error {
 	}
 	ok, why := policy.Storable(f.request, &resp.Received, resp.ContentLength)
 	f.uncacheable = !ok && why != "too-large"
-	if !ok && why == "too-large" && sliceable(resp) {
+	if !ok && why == "too-large" && canFetchInRanges(resp) {
 		ok = true
 	}
 	if ok && c.proxy.IsUnframed(resp.Response) {
@@ -151,7 +151,7 @@ func (f *fill) decide(resp *proxy.Response) error {
 	}
 	// Replicas often differ in Last-Modified, which would abort a sliced download. So without a strong
 	// ETag, a body is sliced only if it is too large to store whole.
-	if resp.ContentLength > sliceThreshold && sliceable(resp) && (resp.HasStrongETag() || why == "too-large") {
+	if resp.ContentLength > sliceThreshold && canFetchInRanges(resp) && (resp.HasStrongETag() || why == "too-large") {
 		f.storeFullResponseAsSlices(resp)
 		return nil
 	}
@@ -160,12 +160,12 @@ func (f *fill) decide(resp *proxy.Response) error {
 }
 
 // fail ends a fill that got no response, serving a stale one if allowed (RFC 5861 4).
-func (f *fill) fail(err error) {
+func (f *fill) serveStaleOrFail(err error) {
 	if p := f.responseToRevalidate(); p != nil && p.UsableOnError(time.Now().UnixNano()) {
 		f.serveStale()
 		return
 	}
-	f.failWith(err)
+	f.failClients(err)
 }
 
 // serveStale serves the stale response whose revalidation failed.
@@ -183,7 +183,7 @@ func (f *fill) serveStale() {
 func (f *fill) repeatLookup(p *policy.Response) {
 	f.lookup.close()
 	f.verdict, f.resp = verdictRepeatLookup, p
-	close(f.ready)
+	close(f.verdictReady)
 }
 
 // serveStored serves the stored body to all clients, with header p.
@@ -196,7 +196,7 @@ func (f *fill) serveStored(p *policy.Response) {
 	stored := f.lookup.stored
 	f.lookup.stored = nil
 	f.finish(stored, nil)
-	close(f.ready)
+	close(f.verdictReady)
 }
 
 // mergeWithStored returns the stored response updated by a 304 or a HEAD response (RFC 9111 3.2, 4.3.4,
@@ -278,7 +278,7 @@ func (f *fill) handToLeader(resp *proxy.Response, why string) {
 	f.request.Trace.SetUncacheable(why)
 	// Set no mark for a static file from a peer: the next request must reach that peer too, which then
 	// starts a guest fetch.
-	static, viaPeer := f.guest == nil && looksStatic(f.request, resp), f.peer.responded.Load()
+	static, viaPeer := f.guest == nil && isLikelyStaticFile(f.request, resp), f.peer.responded.Load()
 	if duration := hitForMissDuration(f.request, resp.Code, why); duration > 0 && !(static && viaPeer) {
 		c.markHitForMiss(f.joinKey, duration, why)
 	}
@@ -289,7 +289,7 @@ func (f *fill) handToLeader(resp *proxy.Response, why string) {
 	}
 	f.verdict, f.detail, f.unstoredResult = verdictUnstored, why, resp
 	f.offerUnstored(resp.Response)
-	close(f.ready)
+	close(f.verdictReady)
 }
 
 // meta returns the store's metadata for a response.
@@ -319,9 +319,9 @@ func (f *fill) streamToStore(resp *proxy.Response) {
 	f.writer, f.resp, f.length, f.verdict = writer, p, resp.ContentLength, verdictReadFromFill
 	f.hasTrailers = len(resp.Trailer) > 0
 	f.mu.Lock()
-	f.writingToStore, f.idleSince = !f.overflow, time.Now()
+	f.writingToStore, f.idleSince = !f.inOverflow, time.Now()
 	f.mu.Unlock()
-	close(f.ready)
+	close(f.verdictReady)
 	err = f.copyBody(resp.Body)
 	_ = resp.Body.Close()
 	trailers := message.Trailers(resp.Response)
@@ -352,7 +352,7 @@ func (f *fill) copyBody(body io.Reader) error {
 	for {
 		n, err := body.Read(buffer[:])
 		if n > 0 {
-			if err := f.add(buffer[:n]); err != nil {
+			if err := f.appendBody(buffer[:n]); err != nil {
 				return err
 			}
 		}
@@ -372,7 +372,7 @@ func (f *fill) commit(meta store.Meta, trailers []message.Field) {
 	lock.Lock()
 	f.mu.Lock()
 	f.trailers = trailers
-	if f.overflow || f.checkPurgedDuringFetch(&meta) {
+	if f.inOverflow || f.checkPurgedDuringFetch(&meta) {
 		f.mu.Unlock()
 		lock.Unlock()
 		f.finish(nil, nil)
@@ -398,7 +398,7 @@ func fetchFailed(resp *proxy.Response, err error) bool { return err != nil || re
 
 // fallBack tries the route's fallbacks, and reports whether one responded. Only the leader gets that
 // response.
-func (f *fill) fallBack(resp *proxy.Response, err error) bool {
+func (f *fill) tryFallbacks(resp *proxy.Response, err error) bool {
 	if p := f.responseToRevalidate(); p != nil && p.UsableOnError(time.Now().UnixNano()) && (err != nil || message.IsServerError(resp.Code)) {
 		return false // a stale response takes priority
 	}
@@ -412,9 +412,9 @@ func (f *fill) fallBack(resp *proxy.Response, err error) bool {
 }
 
 // failWith fails the waiting clients. Later requests start a new fill.
-func (f *fill) failWith(err error) {
+func (f *fill) failClients(err error) {
 	f.cache.unregister(f)
 	f.lookup.close()
 	f.verdict, f.err = verdictFailed, err
-	close(f.ready)
+	close(f.verdictReady)
 }

@@ -61,18 +61,18 @@ type informationalResponse struct {
 }
 
 type fill struct {
-	cache      *Cache
-	request    *message.Request // a copy that outlives the client's
-	lookup     lookupResult     // the lookup that caused the fill; the fill owns found.stored
-	joinKey    string           // the key that requests join by; "" if the fill is not shared
-	variantKey string           // the secondary key and its marker, if the response has Vary
-	varyMarker *policy.Response
-	slice      *slice   // nil if the whole body is fetched
-	keys       []string // the fill's keys in Cache.fills; guarded by Cache.mu
-	ctx        context.Context
-	cancel     context.CancelFunc
-	order      uint64     // latest purge when the fetch began; changes only before ready, under Cache.mu
-	purgeNames store.Meta // the purge names known from the request
+	cache          *Cache
+	request        *message.Request // a copy that outlives the client's
+	lookup         lookupResult     // the lookup that caused the fill; the fill owns found.stored
+	joinKey        string           // the key that requests join by; "" if the fill is not shared
+	variantKey     string           // the secondary key and its marker, if the response has Vary
+	varyMarker     *policy.Response
+	slice          *slice   // nil if the whole body is fetched
+	registeredKeys []string // the fill's keys in Cache.fills; guarded by Cache.mu
+	ctx            context.Context
+	cancel         context.CancelFunc
+	order          uint64     // latest purge when the fetch began; changes only before ready, under Cache.mu
+	purgeNames     store.Meta // the purge names known from the request
 	// superseded is set if a purge has made the fill obsolete. The fill must then not overwrite a newer
 	// fill's response.
 	superseded  atomic.Bool
@@ -82,7 +82,7 @@ type fill struct {
 	peer  peerFill
 	guest *guestFetch // nil unless it is a guest fetch
 
-	ready chan struct{} // closed when the fields below are set
+	verdictReady chan struct{} // closed when the fields below are set
 	verdict
 	resp                  *policy.Response
 	length                int64 // body length; -1 if unknown
@@ -98,22 +98,22 @@ type fill struct {
 	writingToStore        bool
 	err                   error
 
-	mu                 sync.RWMutex
-	changed            broadcast // woken whenever a field below changes
-	informational      []informationalResponse
-	responseForLeader  *http.Response
-	leaderDisconnected bool // the leader will not take an unstored response
-	bytesWritten       int64
-	done               bool
-	bodyErr            error
-	trailers           []message.Field
-	writer             store.Writer
-	stored             *store.Stored // set after Commit, or from the start if the body is already stored
-	readers            []*follower
-	idleSince          time.Time // when the last reader left, or the body began without one
-	overflowBuf        []byte    // in overflow, the bytes from overflowOffset on
-	overflowOffset     int64
-	overflow           bool
+	mu                     sync.RWMutex
+	stateChanged           broadcast // woken whenever a field below changes
+	informationalResponses []informationalResponse
+	responseForLeader      *http.Response
+	leaderDisconnected     bool // the leader will not take an unstored response
+	bytesWritten           int64
+	bodyEnded              bool
+	bodyErr                error
+	trailers               []message.Field
+	writer                 store.Writer
+	stored                 *store.Stored // set after Commit, or from the start if the body is already stored
+	readers                []*follower
+	idleSince              time.Time // when the last reader left, or the body began without one
+	overflowBuf            []byte    // in overflow, the bytes from overflowOffset on
+	overflowOffset         int64
+	inOverflow             bool
 }
 
 // follower is one reader of a fill.
@@ -124,7 +124,7 @@ type follower struct {
 }
 
 // signal wakes the fill's waiters. The caller holds mu.
-func (f *fill) signal() { f.changed.wake() }
+func (f *fill) wakeWaiters() { f.stateChanged.wake() }
 
 // awaitVerdict waits for the verdict. Only the leader gets 1xx responses, because they arrive before it
 // is known whether the response is personal.
@@ -132,7 +132,7 @@ func (f *fill) awaitVerdict(ctx context.Context, leader bool, early func(informa
 	sent := 0
 	for {
 		f.mu.RLock()
-		hints, changed := f.informational[sent:], f.changed.waitChan()
+		hints, changed := f.informationalResponses[sent:], f.stateChanged.waitChan()
 		f.mu.RUnlock()
 		for _, e := range hints {
 			if leader {
@@ -141,7 +141,7 @@ func (f *fill) awaitVerdict(ctx context.Context, leader bool, early func(informa
 		}
 		sent += len(hints)
 		select {
-		case <-f.ready:
+		case <-f.verdictReady:
 			return nil
 		case <-changed:
 		case <-ctx.Done():
@@ -153,9 +153,9 @@ func (f *fill) awaitVerdict(ctx context.Context, leader bool, early func(informa
 func (f *fill) addInformational(status int, fields []message.Field) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if len(f.informational) < informationalMax {
-		f.informational = append(f.informational, informationalResponse{status, slices.Clone(fields)})
-		f.signal()
+	if len(f.informationalResponses) < informationalMax {
+		f.informationalResponses = append(f.informationalResponses, informationalResponse{status, slices.Clone(fields)})
+		f.wakeWaiters()
 	}
 }
 
@@ -170,7 +170,7 @@ func (f *fill) addFollower() *follower {
 }
 
 // leave removes a reader. The last one releases the body.
-func (r *follower) leave() {
+func (r *follower) detach() {
 	f := r.fill
 	f.mu.Lock()
 	if last := len(f.readers) - 1; r.index >= 0 {
@@ -178,9 +178,9 @@ func (r *follower) leave() {
 		f.readers, r.index = f.readers[:last], -1
 	}
 	f.idleSince = time.Now()
-	f.signal()
-	unwanted := len(f.readers) == 0 && !f.done && (f.overflow || f.writingToStore && !f.worthFinishing())
-	if len(f.readers) == 0 && f.done {
+	f.wakeWaiters()
+	unwanted := len(f.readers) == 0 && !f.bodyEnded && (f.inOverflow || f.writingToStore && !f.shouldFinishWithoutReaders())
+	if len(f.readers) == 0 && f.bodyEnded {
 		f.releaseBody()
 	}
 	f.mu.Unlock()
@@ -204,7 +204,7 @@ func (f *fill) cancelIfUnread() {
 
 // worthFinishing reports whether to keep fetching without readers, for future requests. The caller holds
 // mu.
-func (f *fill) worthFinishing() bool {
+func (f *fill) shouldFinishWithoutReaders() bool {
 	if f.length >= 0 {
 		return f.length-f.bytesWritten <= bytesWithoutReadersMax
 	}
@@ -256,8 +256,8 @@ func (r *follower) advance(n int64) {
 	r.fill.mu.Lock()
 	defer r.fill.mu.Unlock()
 	r.off += n
-	if r.fill.overflow {
-		r.fill.signal()
+	if r.fill.inOverflow {
+		r.fill.wakeWaiters()
 	}
 }
 
@@ -266,7 +266,7 @@ func (f *fill) tryRead(p []byte, off int64) (n int, changed <-chan struct{}, err
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	if n, err = f.readAt(p, off); n == 0 && err == nil {
-		changed = f.changed.waitChan()
+		changed = f.stateChanged.waitChan()
 	}
 	return n, changed, err
 }
@@ -274,23 +274,23 @@ func (f *fill) tryRead(p []byte, off int64) (n int, changed <-chan struct{}, err
 // readAt returns 0 and nil if no bytes are available yet. The caller holds mu for reading.
 func (f *fill) readAt(p []byte, off int64) (int, error) {
 	have := f.bytesWritten - off
-	if f.writingToStore && !f.done && f.bytesWritten == f.length {
+	if f.writingToStore && !f.bodyEnded && f.bytesWritten == f.length {
 		have-- // hold back the last byte until the commit, so that the client's next request is a hit
 	}
 	if have <= 0 {
 		switch {
 		case f.bodyErr != nil:
 			return 0, f.bodyErr
-		case f.done:
+		case f.bodyEnded:
 			return 0, io.EOF
 		}
 		return 0, nil
 	}
 	p = p[:min(int64(len(p)), have)]
-	if f.overflow && off >= f.overflowOffset {
+	if f.inOverflow && off >= f.overflowOffset {
 		return copy(p, f.overflowBuf[off-f.overflowOffset:]), nil
 	}
-	if f.overflow {
+	if f.inOverflow {
 		p = p[:min(int64(len(p)), f.overflowOffset-off)]
 	}
 	var from io.ReaderAt = f.writer
@@ -308,17 +308,17 @@ func (f *fill) readAt(p []byte, off int64) (int, error) {
 }
 
 // add appends bytes to the body. After an error the fetch should stop.
-func (f *fill) add(p []byte) error {
-	if limit := f.request.Route.MaxBytes; !f.overflow && f.length < 0 && limit > 0 && f.bytesWritten+int64(len(p)) > limit {
+func (f *fill) appendBody(p []byte) error {
+	if limit := f.request.Route.MaxBytes; !f.inOverflow && f.length < 0 && limit > 0 && f.bytesWritten+int64(len(p)) > limit {
 		f.cache.markHitForMiss(f.joinKey, hitForMissTime, "too-large")
 		f.enterOverflow()
 	}
-	if !f.overflow {
+	if !f.inOverflow {
 		if _, err := f.writer.Write(p); err == nil {
 			f.mu.Lock()
 			f.bytesWritten += int64(len(p))
-			f.signal()
-			unwanted := len(f.readers) == 0 && !f.worthFinishing()
+			f.wakeWaiters()
+			unwanted := len(f.readers) == 0 && !f.shouldFinishWithoutReaders()
 			f.mu.Unlock()
 			if unwanted {
 				f.cancelIfUnread()
@@ -339,7 +339,7 @@ func (f *fill) enterOverflow() {
 	f.cache.unregister(f)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.overflow, f.overflowOffset, f.writingToStore = true, f.bytesWritten, false
+	f.inOverflow, f.overflowOffset, f.writingToStore = true, f.bytesWritten, false
 }
 
 func (f *fill) appendOverflow(p []byte) error {
@@ -353,11 +353,11 @@ func (f *fill) appendOverflow(p []byte) error {
 		if len(f.overflowBuf) == 0 || len(f.overflowBuf)+len(p) <= overflowBufMax && f.cache.overflowBytes.Load() < overflowTotalMax {
 			f.setOverflowBuf(append(f.overflowBuf, p...))
 			f.bytesWritten += int64(len(p))
-			f.signal()
+			f.wakeWaiters()
 			f.mu.Unlock()
 			return nil
 		}
-		changed := f.changed.waitChan()
+		changed := f.stateChanged.waitChan()
 		f.mu.Unlock()
 		select {
 		case <-changed:
@@ -401,11 +401,11 @@ func (f *fill) finish(stored *store.Stored, bodyErr error) {
 	f.cache.unregister(f)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.done, f.bodyErr = true, bodyErr
+	f.bodyEnded, f.bodyErr = true, bodyErr
 	if stored != nil {
 		f.stored, f.writer = stored, nil
 	}
-	f.signal()
+	f.wakeWaiters()
 	if len(f.readers) == 0 {
 		f.releaseBody()
 	}
@@ -415,7 +415,7 @@ func (f *fill) finish(stored *store.Stored, bodyErr error) {
 func (f *fill) progress() (written int64, done, storing bool) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	return f.bytesWritten, f.done, f.writingToStore
+	return f.bytesWritten, f.bodyEnded, f.writingToStore
 }
 
 // finalTrailers returns the trailers of a complete body.
@@ -475,7 +475,7 @@ const bodyCompleteTimeout = time.Second
 func (f *fill) awaitBody() bool {
 	timeout := time.After(bodyCompleteTimeout)
 	for {
-		changed := f.changed.waitChan()
+		changed := f.stateChanged.waitChan()
 		if _, done, storing := f.progress(); done || !storing {
 			return done
 		}

@@ -34,7 +34,7 @@ func (f *lookupResult) close() {
 }
 
 // take returns a copy that owns the stored response.
-func (f *lookupResult) take() lookupResult {
+func (f *lookupResult) transferOwnership() lookupResult {
 	taken := *f
 	f.stored = nil
 	return taken

@@ -90,12 +90,12 @@ func TestPrivateSliceIsNotStored(t *testing.T) {
 		if w.status != 206 || !bytes.Equal(w.body.Bytes(), o.bytes(2000000, 10)) || b.cache.stats.SlicesVoid.Load() != 1 {
 			t.Error(w.status, w.sentHeader, b.cache.stats.SlicesVoid.Load())
 		}
-		o.ranges = nil
+		o.requestedRanges = nil
 		for range 2 {
 			b.getRange("bytes=2000000-2000009")
 		}
-		if len(o.ranges) != 2 {
-			t.Error("a private part was kept:", o.ranges)
+		if len(o.requestedRanges) != 2 {
+			t.Error("a private part was kept:", o.requestedRanges)
 		}
 	})
 }

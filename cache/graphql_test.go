@@ -25,15 +25,15 @@ const postResult = `{"data":{"a":{"__typename":"Post"}}}`
 // graphQLFixture is a fixture whose origin responds with result after a second.
 type graphQLFixture struct {
 	*fixture
-	result         string
-	fields         []string
-	originRequests []string // method, target, If-None-Match and body
+	responseBody    string
+	responseHeaders []string
+	originRequests  []string // method, target, If-None-Match and body
 }
 
 func testGraphQL(t *testing.T, key route.Key, test func(*graphQLFixture)) {
 	synctest.Test(t, func(t *testing.T) {
 		host := route.Host{Policy: route.Policy{GraphQL: new(true), Cache: route.Cache{Key: key}}}
-		b := &graphQLFixture{fixture: newFixture(t, host, false), result: postResult}
+		b := &graphQLFixture{fixture: newFixture(t, host, false), responseBody: postResult}
 		origin := cachetest.Origin(func(r *http.Request) (*http.Response, error) {
 			var body []byte
 			if r.Body != nil {
@@ -41,8 +41,8 @@ func testGraphQL(t *testing.T, key route.Key, test func(*graphQLFixture)) {
 			}
 			b.originRequests = append(b.originRequests, r.Method+" "+r.RequestURI+" "+r.Header.Get("If-None-Match")+string(body))
 			time.Sleep(time.Second)
-			fields := append([]string{"Content-Type", "application/json", "Cache-Control", "max-age=60", "Etag", `"1"`}, b.fields...)
-			return originResponse(200, strings.NewReader(b.result), -1, fields...)(r)
+			fields := append([]string{"Content-Type", "application/json", "Cache-Control", "max-age=60", "Etag", `"1"`}, b.responseHeaders...)
+			return originResponse(200, strings.NewReader(b.responseBody), -1, fields...)(r)
 		})
 		b.cache.proxy = proxy.New(proxy.Config{Origin: origin})
 		test(b)
@@ -152,15 +152,15 @@ func TestGraphQLResults(t *testing.T) {
 			{postResult + strings.Repeat(" ", graphQLResultMax), "detail=graphql-limit"},
 		} {
 			for _, coding := range []string{"identity", "gzip"} {
-				if b.result, b.fields = tt.result, nil; coding == "gzip" {
-					b.result, b.fields = string(compressWith(coding, []byte(tt.result))), []string{"Content-Encoding", coding}
+				if b.responseBody, b.responseHeaders = tt.result, nil; coding == "gzip" {
+					b.responseBody, b.responseHeaders = string(compressWith(coding, []byte(tt.result))), []string{"Content-Encoding", coding}
 				}
-				if b.send(fmt.Sprintf("/g?query={%s%d}", coding, i), "", tt.want, message.Field{"accept-encoding", coding}) != b.result {
+				if b.send(fmt.Sprintf("/g?query={%s%d}", coding, i), "", tt.want, message.Field{"accept-encoding", coding}) != b.responseBody {
 					b.t.Errorf("result %d in %s was changed", i, coding)
 				}
 			}
 		}
-		b.result, b.fields = postResult, nil
+		b.responseBody, b.responseHeaders = postResult, nil
 		if n := b.cache.graphQLMemory.Swap(graphQLMemoryMax); n != 0 {
 			b.t.Errorf("%d bytes are still reserved", n)
 		}
@@ -176,9 +176,9 @@ func TestGraphQLPersistedQueries(t *testing.T) {
 		extensions := func(document string) string {
 			return fmt.Sprintf(`{"persistedQuery":{"version":1,"sha256Hash":"%x"}}`, sha256.Sum256([]byte(document)))
 		}
-		b.result = `{"errors":[{"message":"PersistedQueryNotFound"}]}`
+		b.responseBody = `{"errors":[{"message":"PersistedQueryNotFound"}]}`
 		b.send("/g?extensions="+extensions("{a}"), "", "detail=graphql-errors")
-		b.result = postResult
+		b.responseBody = postResult
 		b.send("/g", `{"query":"{a}","extensions":`+extensions("{a}")+`}`, "stored")
 		b.send("/g?extensions="+extensions("{a}"), "", "; hit")
 		b.send("/g", `{"extensions":`+extensions("{a}")+`}`, "; hit")
@@ -200,7 +200,7 @@ func TestGraphQLPurges(t *testing.T) {
 			}
 			b.send("/g?query={a}", "", want)
 		}
-		b.fields = []string{"Cache-Group-Invalidation", `"Post"`}
+		b.responseHeaders = []string{"Cache-Group-Invalidation", `"Post"`}
 		b.send("/g", `{"query":"mutation{a}"}`, "detail=graphql-operation")
 		b.send("/g?query={a}", "", "stored")
 	})

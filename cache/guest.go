@@ -55,7 +55,7 @@ func responseFingerprint(resp *proxy.Response) uint64 {
 }
 
 // looksStatic reports whether resp could be stored with a guessed TTL if r, a GET, had no cookies.
-func looksStatic(r *message.Request, resp *proxy.Response) bool {
+func isLikelyStaticFile(r *message.Request, resp *proxy.Response) bool {
 	if resp.Anonymous || resp.Code != http.StatusOK && resp.Code != http.StatusPartialContent ||
 		r.HasBody || r.Route.GraphQL || !cachekey.IsKeyable(r) {
 		return false
@@ -150,7 +150,7 @@ func (c *Cache) mayRevalidateInBackground(r *message.Request, fd *lookupResult) 
 func (f *fill) runAsGuest() {
 	resp, err := f.fetchResponse()
 	if err == nil && f.guest.accepts(resp) {
-		err = f.decide(resp)
+		err = f.decideVerdict(resp)
 	} else if err == nil {
 		f.handToLeader(resp, policy.DetailCookie)
 	}
@@ -158,7 +158,7 @@ func (f *fill) runAsGuest() {
 		f.cache.unregister(f)
 		f.lookup.close()
 		f.verdict = verdictUnstored
-		close(f.ready)
+		close(f.verdictReady)
 	}
 	f.cancel()
 }

@@ -14,7 +14,7 @@ import (
 // It reports whether the response was updated.
 func (x *exchange) updateFromHead(resp *http.Response, got *policy.Received) (updated bool) {
 	c, r := x.cache, x.r
-	f := c.newFill(r, x.order)
+	f := c.newFill(r, x.arrivalOrder)
 	f.lookup = c.find(r)
 	defer f.lookup.close()
 	p := f.lookup.resp

@@ -20,29 +20,29 @@ const (
 // hitForMiss remembers keys whose last response was uncacheable, so that their requests do not wait for
 // each other. A collision in its fixed table costs only a wait. The zero value is ready to use; Cache.mu
 // guards it.
-type hitForMiss struct {
+type hitForMissTable struct {
 	slots []hitForMissMark
 }
 
 type hitForMissMark struct {
 	keyHash   uint64
 	expiresAt int64
-	why       string
+	reason    string
 }
 
-func (m *hitForMiss) set(lo uint64, until time.Time, why string) {
+func (m *hitForMissTable) set(lo uint64, until time.Time, why string) {
 	if m.slots == nil {
 		m.slots = make([]hitForMissMark, hitForMissSlots)
 	}
 	m.slots[lo%hitForMissSlots] = hitForMissMark{lo, until.UnixNano(), why}
 }
 
-func (m *hitForMiss) reason(lo uint64, now time.Time) string {
+func (m *hitForMissTable) reason(lo uint64, now time.Time) string {
 	if m.slots == nil {
 		return ""
 	}
 	if s := m.slots[lo%hitForMissSlots]; s.keyHash == lo && now.UnixNano() < s.expiresAt {
-		return s.why
+		return s.reason
 	}
 	return ""
 }
@@ -78,7 +78,7 @@ func (x *exchange) hitForMissReason(key string) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	why := c.hitForMiss.reason(lo, time.Now())
-	if why == policy.DetailCookie && (c.fills[key] != nil || x.peer != nil || !cachekey.SendsUnkeyedCookies(x.r)) {
+	if why == policy.DetailCookie && (c.fills[key] != nil || x.peerWriter != nil || !cachekey.SendsUnkeyedCookies(x.r)) {
 		return "" // see guest.go
 	}
 	return why

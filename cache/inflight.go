@@ -34,11 +34,11 @@ func (c *Cache) newFill(r *message.Request, order uint64) *fill {
 
 // trackInFlight adds f to the fetches in flight. The caller holds mu.
 func (c *Cache) trackInFlight(f *fill) {
-	if c.inFlight.startTimes == nil {
-		c.inFlight = inFlightFetches{startTimes: map[*fill]time.Time{}, countByURL: map[uint64]int{}}
+	if c.inFlightFetches.startTimes == nil {
+		c.inFlightFetches = inFlightFetches{startTimes: map[*fill]time.Time{}, countByURL: map[uint64]int{}}
 	}
-	c.inFlight.startTimes[f] = time.Now()
-	c.inFlight.countByURL[f.purgeNames.URL]++
+	c.inFlightFetches.startTimes[f] = time.Now()
+	c.inFlightFetches.countByURL[f.purgeNames.URL]++
 }
 
 func (l *inFlightFetches) remove(f *fill) {
@@ -57,7 +57,7 @@ func (l *inFlightFetches) remove(f *fill) {
 func (c *Cache) orderBeforeInFlight(order uint64) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for f, started := range c.inFlight.startTimes {
+	for f, started := range c.inFlightFetches.startTimes {
 		switch {
 		case f.order >= order || f.hasManifest: // a slice is reachable only through its manifest
 		case time.Since(started) > inFlightTimeMax:
@@ -121,7 +121,7 @@ func (f *fill) responseToRevalidate() *policy.Response {
 }
 
 // restart discards the purged stored response, and continues as a new fetch at the current order.
-func (f *fill) restart() {
+func (f *fill) restartAfterPurge() {
 	f.lookup.close()
 	f.cache.mu.Lock()
 	defer f.cache.mu.Unlock()

@@ -39,7 +39,7 @@ func newDiskFixture(t *testing.T) *diskFixture {
 	return b
 }
 
-func (b *diskFixture) variant(method string, i int, fields ...message.Field) *message.Request {
+func (b *diskFixture) variantRequest(method string, i int, fields ...message.Field) *message.Request {
 	return b.request(method, fmt.Sprint("/", i/2), append(fields, message.Field{"x-variant", fmt.Sprint(i)})...)
 }
 
@@ -49,13 +49,13 @@ func (b *diskFixture) inlineHit(method string, fields ...message.Field) (variant
 	b.t.Helper()
 	for n := range 100 * len(b.bodies) {
 		i := n % len(b.bodies)
-		r := b.variant(method, i, fields...)
+		r := b.variantRequest(method, i, fields...)
 		hit, ok := b.cache.Lookup(r)
 		if ok && r.Outcome.Tier == "disk" {
 			return i, hit
 		} else if ok {
 			hit.Release()
-		} else if w := b.do(context.Background(), b.variant("GET", i)); !bytes.Equal(w.body.Bytes(), b.bodies[i]) {
+		} else if w := b.do(context.Background(), b.variantRequest("GET", i)); !bytes.Equal(w.body.Bytes(), b.bodies[i]) {
 			b.t.Fatalf("variant %d has another body", i)
 		}
 		synctest.Wait()
@@ -88,7 +88,7 @@ func TestInlineDiskHits(t *testing.T) {
 				t.Fatal(err)
 			}
 			for range 2 { // the store leaves some lookups to the handler
-				if hit, ok := b.cache.Lookup(b.variant("GET", i)); ok {
+				if hit, ok := b.cache.Lookup(b.variantRequest("GET", i)); ok {
 					hit.Release()
 					t.Errorf("a hit after the purge %q", purge)
 				}

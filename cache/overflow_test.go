@@ -22,7 +22,7 @@ func TestOverflowBuffersAreBounded(t *testing.T) {
 		var done sync.WaitGroup
 		var readers []*follower
 		for range fills {
-			f := &fill{cache: c, ctx: t.Context(), overflow: true}
+			f := &fill{cache: c, ctx: t.Context(), inOverflow: true}
 			r := f.addFollower()
 			readers = append(readers, r)
 			done.Go(func() {
@@ -33,8 +33,8 @@ func TestOverflowBuffersAreBounded(t *testing.T) {
 				}
 				f.mu.Lock()
 				defer f.mu.Unlock()
-				f.done = true
-				f.signal()
+				f.bodyEnded = true
+				f.wakeWaiters()
 			})
 		}
 		synctest.Wait() // all fills are now waiting for their readers

@@ -32,7 +32,7 @@ func (x *exchange) pass(fwd message.Fwd, detail string) {
 		return
 	}
 	x.clearHitForMiss(&resp)
-	if r.Method == http.MethodGet && !r.Route.Bypass && looksStatic(r, &resp) {
+	if r.Method == http.MethodGet && !r.Route.Bypass && isLikelyStaticFile(r, &resp) {
 		c.recordStaticFile(r, &resp)
 	}
 	kept := message.IsUnsafe(r.Method)
@@ -44,7 +44,7 @@ func (x *exchange) pass(fwd message.Fwd, detail string) {
 	}
 	if posted != nil {
 		if body := posted.storePost(resp.Response, &resp.Received); body != nil {
-			defer body.end()
+			defer body.commitIfComplete()
 			resp.Body = struct {
 				io.Reader
 				io.Closer

@@ -139,7 +139,7 @@ type peerState struct {
 	Peers
 	recentInvalidations recentInvalidations
 	largeBodyFetches    fetchCounts
-	paths               pathHistory
+	pathHistory         pathHistory
 }
 
 // SetPeers makes the cache share with other nodes. Call it before any request is served.
@@ -180,7 +180,7 @@ func (c *Cache) Shareable(r *message.Request) bool {
 // nextHop chooses where a fill for r, or for a part of its body, goes.
 func (c *Cache) nextHop(r *message.Request, part *slice) Hop {
 	known := r.Preload || part != nil && part.manifest != nil
-	if !c.Shareable(r) || !known && c.peers.paths.predictsUnstorable(r) {
+	if !c.Shareable(r) || !known && c.peers.pathHistory.predictsUnstorable(r) {
 		return Hop{}
 	}
 	hash := OwnerHash(r)
@@ -198,7 +198,7 @@ func mayWaitFor(r *message.Request, f *fill) bool {
 
 // forward fetches the body or a part of it, with the cache's own conditions if any, from the
 // fill's hop or from the origin.
-func (f *fill) forward(ctx context.Context, part *slice, validators []message.Field) (resp *proxy.Response, err error) {
+func (f *fill) fetchUpstream(ctx context.Context, part *slice, validators []message.Field) (resp *proxy.Response, err error) {
 	f.peer.responded.Store(false)
 	f.peer.noStoreReason = ""
 	switch {
@@ -321,7 +321,7 @@ func (f *fill) peerRequest(part *slice, validators []message.Field) *PeerRequest
 			q.WantsLaterSlices, fields = part.wantsLaterSlices, append(fields, part.manifest.Version().Precondition())
 		} else {
 			q.RangeAfterRefusal, _ = message.Get(part.appendRange(nil), "range")
-			requested.end = min(roundUpToSlice(part.clientEnd), ownerRunEnd(part.number))
+			requested.requestEnd = min(roundUpToSlice(part.clientEnd), ownerRunEnd(part.number))
 		}
 		fields = append(fields, policy.RangeField(requested.span()))
 	}

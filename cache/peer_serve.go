@@ -44,16 +44,16 @@ func (c *Cache) ServePeer(w PeerWriter, hr *http.Request, q *PeerRequest) {
 	}
 	r.PeerLevel = q.Level
 	x := c.newExchange(w, hr, r)
-	x.peer, x.wantsLaterSlices, x.onlyIfURLStored = w, q.WantsLaterSlices, q.OnlyIfURLStored
+	x.peerWriter, x.wantsLaterSlices, x.onlyIfURLStored = w, q.WantsLaterSlices, q.OnlyIfURLStored
 	x.run(decision{step: stepLookup})
 }
 
 // refusePeer refuses the request if it comes from another node, and reports whether it did.
 func (x *exchange) refusePeer(reason string) bool {
-	if x.peer != nil {
-		x.peer.Refuse(reason)
+	if x.peerWriter != nil {
+		x.peerWriter.Refuse(reason)
 	}
-	return x.peer != nil
+	return x.peerWriter != nil
 }
 
 // RefusedURLNotStored is the reason given for a PeerRequest that has OnlyIfURLStored set and needs a
@@ -79,8 +79,8 @@ func refusalFor(err error) string {
 
 // signalWaiting is called before the exchange waits for a fill.
 func (x *exchange) signalWaiting() {
-	if x.peer != nil {
-		x.peer.Waiting()
+	if x.peerWriter != nil {
+		x.peerWriter.Waiting()
 	}
 }
 
@@ -99,7 +99,7 @@ func (x *exchange) recordPeerResponse() {
 func (x *exchange) writeHeaderToPeer(p *policy.Response, a *policy.Selection, now int64, trailers bool) {
 	r := x.r
 	if a.Status == http.StatusRequestedRangeNotSatisfiable && a.Status != p.Status() {
-		x.peer.Refuse("range")
+		x.peerWriter.Refuse("range")
 		return
 	}
 	fields := p.Fields()
@@ -122,14 +122,14 @@ func (x *exchange) relayToPeer(resp *proxy.Response) {
 	defer func() { _ = resp.Body.Close() }()
 	longLived, stream := x.client.IsLongLived(resp)
 	if longLived && !stream { // a message stream may be a download, which must not be requested twice
-		x.peer.Refuse("lasting") // the response would end when this node restarts
+		x.peerWriter.Refuse("lasting") // the response would end when this node restarts
 		return
 	}
 	trailers := len(resp.Trailer) > 0 // announced trailers only: reading to the end adds the others
 	body := bufio.NewReader(resp.Body)
 	if !stream {
 		if _, err := body.Peek(1); err != nil && err != io.EOF {
-			x.peer.Refuse(RefusedTruncated)
+			x.peerWriter.Refuse(RefusedTruncated)
 			return
 		}
 	}
@@ -158,7 +158,7 @@ func (x *exchange) sendPeerHeader(h PeerHeader) {
 	case detailStaleIfError, proxy.DetailFallback, detailUnframed:
 		h.NoStore = o.Detail
 	}
-	x.peer.Respond(h)
+	x.peerWriter.Respond(h)
 }
 
 // addSliceReader registers a reader at a position, which keeps the source ahead of it open until leave
@@ -166,7 +166,7 @@ func (x *exchange) sendPeerHeader(h PeerHeader) {
 // peerSourceIdleTimeout after that.
 func (x *exchange) addSliceReader(salt string, at *readerPosition) (leave func()) {
 	done := x.cache.sliceSources.addReader(salt, at)
-	if x.peer == nil {
+	if x.peerWriter == nil {
 		return done
 	}
 	return func() { time.AfterFunc(peerSourceIdleTimeout, done) }

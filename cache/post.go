@@ -20,7 +20,7 @@ func (x *exchange) beginPost() *fill {
 	if r.Method != http.MethodPost || r.Route.Bypass || r.Route.GraphQL || !cachekey.IsKeyable(r) || cachekey.OmitsInput(r) {
 		return nil
 	}
-	f := c.newFill(r, x.order)
+	f := c.newFill(r, x.arrivalOrder)
 	f.lookup.primaryKey = string(cachekey.Append(nil, r))
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -85,7 +85,7 @@ func (k *storingBody) Read(p []byte) (int, error) {
 }
 
 // end commits the body if it is complete and has not been purged.
-func (k *storingBody) end() {
+func (k *storingBody) commitIfComplete() {
 	defer k.writer.Abort()
 	c := k.cache
 	lock := c.targetLock(k.lookup.primaryKey)

@@ -74,7 +74,7 @@ func (c *Cache) awaitStored(ctx context.Context, r *message.Request) bool {
 	url := c.purges.URLHash(string(cachekey.AppendURL(nil, r)))
 	for deadline := time.Now().Add(commitTimeout); ; <-time.After(commitPollInterval) {
 		c.mu.Lock()
-		fetching := c.inFlight.countByURL[url] > 0
+		fetching := c.inFlightFetches.countByURL[url] > 0
 		c.mu.Unlock()
 		if held := c.isFullyStored(r, true); held || !fetching || ctx.Err() != nil || time.Now().After(deadline) {
 			return held
@@ -100,7 +100,7 @@ func (w *preloadWriter) serve(x *exchange) {
 			panic(p)
 		}
 	}()
-	x.peer = w
+	x.peerWriter = w
 	x.run(decision{step: stepLookup})
 }
 

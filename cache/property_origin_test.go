@@ -54,7 +54,7 @@ type sentResponse struct {
 	cachingRule
 	requestID  int // ID of the client request
 	startEvent int // event number of the request
-	at         time.Time
+	sentAt     time.Time
 	shareable  bool // may be sent to others
 	version    int  // version of the target
 }
@@ -63,15 +63,15 @@ type sentResponse struct {
 type unsafeChange struct{ request, target, appliedEvent, doneEvent int }
 
 type randomOrigin struct {
-	mu           sync.Mutex
-	seed         uint64
-	versions     [propertyTargets]int
-	changes      []unsafeChange
-	failing      bool
-	eventCounter int
-	responses    []sentResponse
-	attempts     map[int]int // number of origin requests, by client request ID
-	lastFailure  [propertyTargets]time.Time
+	mu                sync.Mutex
+	seed              uint64
+	versions          [propertyTargets]int
+	unsafeChanges     []unsafeChange
+	failing           bool
+	eventCounter      int
+	responses         []sentResponse
+	attemptsByRequest map[int]int // number of origin requests, by client request ID
+	lastFailure       [propertyTargets]time.Time
 }
 
 // nextEvent returns the next event number.
@@ -126,8 +126,8 @@ func (o *randomOrigin) respond(r *http.Request) (*http.Response, error) {
 	target, _ := strconv.Atoi(strings.TrimPrefix(path, "/"))
 	request, _ := strconv.Atoi(r.Header.Get("X-Request"))
 	o.mu.Lock()
-	o.attempts[request]++
-	rng := rand.New(rand.NewPCG(o.seed, uint64(request)<<8|uint64(o.attempts[request])))
+	o.attemptsByRequest[request]++
+	rng := rand.New(rand.NewPCG(o.seed, uint64(request)<<8|uint64(o.attemptsByRequest[request])))
 	o.eventCounter++
 	begun, failing := o.eventCounter, o.failing
 	o.mu.Unlock()
@@ -141,7 +141,7 @@ func (o *randomOrigin) respond(r *http.Request) (*http.Response, error) {
 		}
 		return reply(503, http.Header{}, nil, r), nil
 	}
-	h := o.header(rng, r, request, begun)
+	h := o.chooseCachingHeaders(rng, r, request, begun)
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if message.IsUnsafe(r.Method) {
@@ -150,7 +150,7 @@ func (o *randomOrigin) respond(r *http.Request) (*http.Response, error) {
 		}
 		o.versions[target]++
 		o.eventCounter++
-		o.changes = append(o.changes, unsafeChange{request: request, target: target, appliedEvent: o.eventCounter})
+		o.unsafeChanges = append(o.unsafeChanges, unsafeChange{request: request, target: target, appliedEvent: o.eventCounter})
 		if rng.IntN(2) == 0 {
 			return reply(204, http.Header{}, nil, r), nil
 		}
@@ -180,7 +180,7 @@ func (o *randomOrigin) respond(r *http.Request) (*http.Response, error) {
 }
 
 // header chooses and records a response's caching headers.
-func (o *randomOrigin) header(rng *rand.Rand, r *http.Request, request, begun int) http.Header {
+func (o *randomOrigin) chooseCachingHeaders(rng *rand.Rand, r *http.Request, request, begun int) http.Header {
 	given := cachingRules[rng.IntN(len(cachingRules))]
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -190,7 +190,7 @@ func (o *randomOrigin) header(rng *rand.Rand, r *http.Request, request, begun in
 	}
 	shared := !given.unstorable && (given.allowsAuthorization || r.Header.Get("Authorization") == "") &&
 		!strings.Contains(r.Header.Get("Cache-Control"), "no-store")
-	o.responses = append(o.responses, sentResponse{cachingRule: given, requestID: request, startEvent: begun, at: time.Now(), shareable: shared})
+	o.responses = append(o.responses, sentResponse{cachingRule: given, requestID: request, startEvent: begun, sentAt: time.Now(), shareable: shared})
 	h := http.Header{"Cache-Control": {given.cacheControl}, "X-Serial": {strconv.Itoa(serial)}, "Date": {message.FormatDate(time.Now())}}
 	if given.setCookie {
 		h.Set("Set-Cookie", fmt.Sprint("id=", request))

@@ -43,7 +43,7 @@ func TestRandomRequestsNeverLeakOrMixResponses(t *testing.T) {
 			t.Run(fmt.Sprint(tiers, run), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					b := newFixture(t, route.Host{}, tiers == "tiered")
-					o := &randomOrigin{seed: seed + run, attempts: map[int]int{}}
+					o := &randomOrigin{seed: seed + run, attemptsByRequest: map[int]int{}}
 					for i := range propertyTargets {
 						b.origin.handlers[fmt.Sprint("/", i)] = o.respond
 					}
@@ -152,9 +152,9 @@ func sendAll(b *fixture, o *randomOrigin, batch []*clientRequest) {
 			o.mu.Lock()
 			defer o.mu.Unlock()
 			a.versions[1] = o.versions[a.target]
-			for i := range o.changes {
-				if o.changes[i].request == a.id {
-					o.changes[i].doneEvent = event
+			for i := range o.unsafeChanges {
+				if o.unsafeChanges[i].request == a.id {
+					o.unsafeChanges[i].doneEvent = event
 				}
 			}
 		})
@@ -185,7 +185,7 @@ func (a *clientRequest) check(t *testing.T, o *randomOrigin) {
 func (a *clientRequest) checkReuse(t *testing.T, from *sentResponse, o *randomOrigin) {
 	t.Helper()
 	_, authorized := a.Field("authorization")
-	staleFor := a.w.headerTime.Sub(from.at.Add(from.lifetime))
+	staleFor := a.w.headerTime.Sub(from.sentAt.Add(from.lifetime))
 	status := a.w.sentHeader.Get("Cache-Status")
 	switch {
 	case message.IsUnsafe(a.Method):
@@ -202,7 +202,7 @@ func (a *clientRequest) checkReuse(t *testing.T, from *sentResponse, o *randomOr
 	case staleFor > from.staleWhileRevalidate && (!strings.Contains(status, "stale-if-error") || o.lastFailure[a.target].Before(a.start)):
 		t.Errorf("%s got what has been stale for %v without an error: %+v, %s", a, staleFor, from.cachingRule, status)
 	}
-	for _, c := range o.changes {
+	for _, c := range o.unsafeChanges {
 		if c.target == a.target && c.request != from.requestID && c.doneEvent > 0 && c.doneEvent < a.startEvent && from.startEvent < c.appliedEvent {
 			t.Errorf("%s got what was asked for before unsafe request %d: %s", a, c.request, status)
 		}

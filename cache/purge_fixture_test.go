@@ -29,7 +29,7 @@ type purgeEntry struct {
 
 // replay mimics a node's startup: it claims the store, calls cache to create the cache, and replays the
 // log.
-func (b *fixture) replay(tiered *store.Tiered, cache func()) {
+func (b *fixture) startAndReplayPurges(tiered *store.Tiered, cache func()) {
 	b.t.Helper()
 	b.purgeLog.boot++
 	if _, err := tiered.Claim([16]byte{1}, b.purgeLog.boot, purged.BootOf(b.purgeLog.trimmedOrder), b.purgeLog.trimmedOrder); err != nil {

@@ -120,7 +120,7 @@ func TestFollowerDetectsSweptPurge(t *testing.T) {
 		end := func(f *fill) {
 			b.cache.mu.Lock()
 			defer b.cache.mu.Unlock()
-			b.cache.inFlight.remove(f)
+			b.cache.inFlightFetches.remove(f)
 		}
 		f := begin()
 		if b.cache.purgedInFlight(f) {

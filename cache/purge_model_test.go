@@ -103,12 +103,12 @@ func (m *purgeModel) nextEvent() int {
 func (m *purgeModel) asset(key string) *asset {
 	if m.assets[key] == nil {
 		m.assets[key] = &asset{}
-		m.change(m.assets[key])
+		m.updateAsset(m.assets[key])
 	}
 	return m.assets[key]
 }
 
-func (m *purgeModel) change(a *asset) {
+func (m *purgeModel) updateAsset(a *asset) {
 	a.version++
 	a.cacheControl = []string{"max-age=100000", "max-age=100000, stale-if-error=500", "max-age=20, stale-while-revalidate=60",
 		"max-age=20, stale-if-error=600", "no-cache", "max-age=100000, must-revalidate"}[m.originRNG.IntN(6)]
@@ -341,7 +341,7 @@ func (m *purgeModel) step() {
 		m.mu.Unlock()
 	case n < 5:
 		m.mu.Lock()
-		m.change(m.asset(host + target))
+		m.updateAsset(m.asset(host + target))
 		m.mu.Unlock()
 	case n < 9:
 		m.randomPurge()

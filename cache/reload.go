@@ -17,7 +17,7 @@ func (c *Cache) mayReload(key string) bool {
 
 // reload resolves a stepReload into a fetch or a hit. Only the first request in each reloadInterval may
 // go to the origin. Others join its fill if they can, and otherwise get the stored response.
-func (x *exchange) reload(key string, d decision) decision {
+func (x *exchange) resolveReload(key string, d decision) decision {
 	c := x.cache
 	lo, now := c.store.Hasher().Key(key).Hash.Lo, time.Now()
 	c.mu.Lock()
@@ -27,9 +27,9 @@ func (x *exchange) reload(key string, d decision) decision {
 	case c.recentReloads.reason(lo, now) == "":
 		c.recentReloads.set(lo, now.Add(reloadInterval), "reload")
 		c.stats.Reloads.Add(1)
-		return decision{step: stepFetch, fwd: d.fwd, collapse: d.collapse}
+		return decision{step: stepFetch, fwd: d.fwd, mayCollapse: d.mayCollapse}
 	case c.fills[key] != nil && !x.r.AcceptsEvents():
-		return decision{step: stepFetch, fwd: d.fwd, collapse: true, joinOnly: true}
+		return decision{step: stepFetch, fwd: d.fwd, mayCollapse: true, joinOnly: true}
 	}
 	return decision{step: stepHit}
 }

@@ -61,7 +61,7 @@ func (x *exchange) dropIfDamaged(fd *lookupResult, a *policy.Selection) bool {
 	if a.Parts != nil || x.conds.Decompress {
 		off, n = 0, a.Size
 	}
-	if _, gap := fd.stored.Gap(off, n); gap == 0 {
+	if _, gap := fd.stored.MissingRange(off, n); gap == 0 {
 		return false
 	}
 	c := x.cache
@@ -185,7 +185,7 @@ func (x *exchange) markReusable() { x.r.Reusable = x.httpReq.Body == http.NoBody
 // writeHeader writes a stored response's header. Over HTTP/1.1, trailers need chunked encoding, so it
 // omits Content-Length.
 func (x *exchange) writeHeader(p *policy.Response, a *policy.Selection, now int64, trailers bool) {
-	if x.recordPeerResponse(); x.peer != nil {
+	if x.recordPeerResponse(); x.peerWriter != nil {
 		x.writeHeaderToPeer(p, a, now, trailers)
 		return
 	}
@@ -199,8 +199,8 @@ func (x *exchange) writeHeader(p *policy.Response, a *policy.Selection, now int6
 
 // sendInformational sends a 1xx response.
 func (x *exchange) sendInformational(e informationalResponse) {
-	if x.peer != nil {
-		x.peer.Early(e.status, e.fields)
+	if x.peerWriter != nil {
+		x.peerWriter.Early(e.status, e.fields)
 	} else {
 		x.client.Early(e.status, e.fields)
 	}
@@ -208,7 +208,7 @@ func (x *exchange) sendInformational(e informationalResponse) {
 
 // relay sends a fetched response that is not stored.
 func (x *exchange) relay(resp *proxy.Response) {
-	if x.recordPeerResponse(); x.peer != nil {
+	if x.recordPeerResponse(); x.peerWriter != nil {
 		x.relayToPeer(resp)
 		return
 	}
@@ -220,12 +220,12 @@ func (x *exchange) relay(resp *proxy.Response) {
 
 // failFetch serves a request whose fetch got no response.
 func (x *exchange) failFetch(err error) {
-	if x.peer == nil || x.httpReq.Context().Err() != nil {
+	if x.peerWriter == nil || x.httpReq.Context().Err() != nil {
 		x.client.FailFetch(err)
 		return
 	}
 	x.cache.log.Warn("cache: fetch failed", "host", x.r.Host, "origin", x.r.Route.Origin, "err", err)
-	x.peer.Refuse(refusalFor(err))
+	x.peerWriter.Refuse(refusalFor(err))
 }
 
 // fail sends an error response with an RFC 9209 error type.

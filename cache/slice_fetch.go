@@ -79,15 +79,15 @@ func (f *fill) newSource(resp *proxy.Response, end int64) *sliceSource {
 // A retry requests the rest of the body, in case the origin limits the number of requests.
 func (f *fill) fetchPart() (*sliceSource, error) {
 	part, wanted, limit := *f.slice, f.missingSlicesEnd(), f.sliceFetchEnd()
-	part.bytesReceived, part.end = f.bytesWritten, min(wanted, limit)
-	if one := (part.number + 1) * sliceBytes; part.end > one && !f.cache.sliceSources.hasCapacity() {
-		part.end = one
+	part.bytesReceived, part.requestEnd = f.bytesWritten, min(wanted, limit)
+	if one := (part.number + 1) * sliceBytes; part.requestEnd > one && !f.cache.sliceSources.hasCapacity() {
+		part.requestEnd = one
 	}
-	part.wantsLaterSlices = wanted > part.end
+	part.wantsLaterSlices = wanted > part.requestEnd
 	var failed error
 	for range rangeAttemptsMax {
 		ctx, cancel := context.WithCancel(f.cache.backgroundCtx)
-		resp, err := f.forward(ctx, &part, nil)
+		resp, err := f.fetchUpstream(ctx, &part, nil)
 		if err != nil {
 			cancel()
 			return nil, err
@@ -109,7 +109,7 @@ func (f *fill) fetchPart() (*sliceSource, error) {
 		case <-f.ctx.Done():
 			return nil, f.ctx.Err()
 		}
-		part.end = limit
+		part.requestEnd = limit
 	}
 	return nil, failed
 }
@@ -164,7 +164,7 @@ func (f *fill) fillSlice(from *sliceSource, first bool) {
 	if err != nil {
 		c.sliceSources.drop(from)
 		c.stats.StoreErrors.Add(1)
-		f.failWith(err)
+		f.failClients(err)
 		return
 	}
 	f.writer, f.resp, f.length, f.verdict = writer, header, at.Length, verdictReadFromFill
@@ -175,7 +175,7 @@ func (f *fill) fillSlice(from *sliceSource, first bool) {
 	f.mu.Lock()
 	f.writingToStore = true
 	f.mu.Unlock()
-	close(f.ready)
+	close(f.verdictReady)
 	if err = f.copySlice(from); errors.Is(err, errManifestOutdated) {
 		f.dropManifest()
 	}
@@ -185,7 +185,7 @@ func (f *fill) fillSlice(from *sliceSource, first bool) {
 // sliceFailed reports whether the fill is already known to have failed to supply its slice.
 func (f *fill) sliceFailed() bool {
 	select {
-	case <-f.ready:
+	case <-f.verdictReady:
 	default:
 		return false
 	}
@@ -220,7 +220,7 @@ func (f *fill) copySlice(from *sliceSource) error {
 // endSlice fails a slice fill. If the representation has changed, it deletes the manifest.
 func (f *fill) endSlice(err error) {
 	if !errors.Is(err, errManifestOutdated) {
-		f.failWith(err)
+		f.failClients(err)
 		return
 	}
 	f.dropManifest()

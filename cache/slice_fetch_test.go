@@ -23,14 +23,14 @@ func TestDownloadIsOneRequest(t *testing.T) {
 		b, o := newRangeFixture(t, size, disk)
 		w := &recorder{header: http.Header{}, beforeWrite: func() { time.Sleep(50 * time.Millisecond) }}
 		b.serve(context.Background(), w, b.request("GET", "/video"))
-		if w.aborted || !bytes.Equal(w.body.Bytes(), o.bytes(0, size)) || len(o.ranges) != 1 {
-			t.Error(w.body.Len(), w.aborted, o.ranges)
+		if w.aborted || !bytes.Equal(w.body.Bytes(), o.bytes(0, size)) || len(o.requestedRanges) != 1 {
+			t.Error(w.body.Len(), w.aborted, o.requestedRanges)
 		}
 		// A resumed download is one request too.
-		o.ranges = nil
+		o.requestedRanges = nil
 		if w := b.do(context.Background(), b.request("GET", "/resumed", message.Field{"range", "bytes=7000000-"})); w.status != 206 ||
-			!bytes.Equal(w.body.Bytes(), o.bytes(7e6, size-7e6)) || len(o.ranges) != 1 {
-			t.Error(w.status, w.body.Len(), o.ranges)
+			!bytes.Equal(w.body.Bytes(), o.bytes(7e6, size-7e6)) || len(o.requestedRanges) != 1 {
+			t.Error(w.status, w.body.Len(), o.requestedRanges)
 		}
 		// A client that leaves early releases the origin's response.
 		ctx, cancel := context.WithCancel(context.Background())
@@ -92,7 +92,7 @@ func TestRangeRequestsAreRetried(t *testing.T) {
 				}
 				w := b.getRange("bytes=10-")
 				if w.status != 206 || w.aborted || !bytes.Equal(w.body.Bytes(), o.bytes(10, size-10)) {
-					t.Error(w.status, w.body.Len(), w.aborted, o.ranges)
+					t.Error(w.status, w.body.Len(), w.aborted, o.requestedRanges)
 				}
 			})
 		})
@@ -112,8 +112,8 @@ func TestResponsesPerSliceAreBounded(t *testing.T) {
 		w := b.getRange("bytes=10-1000000")
 		time.Sleep(time.Minute)
 		// The client may see the first fetch of the slice fail, and start a few more.
-		if !w.aborted && w.status < 500 || len(o.ranges) > 8*responsesPerSliceMax {
-			t.Error(w.status, w.aborted, len(o.ranges))
+		if !w.aborted && w.status < 500 || len(o.requestedRanges) > 8*responsesPerSliceMax {
+			t.Error(w.status, w.aborted, len(o.requestedRanges))
 		}
 	})
 }

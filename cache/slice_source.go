@@ -44,9 +44,9 @@ type sliceSource struct {
 	// sliceSourcePool.mu guards the fields below.
 	registered    bool
 	nextSlice     int64 // the slice being read, or to be read next
-	busy          bool
+	inUse         bool
 	awaitedSlices []int64       // slices that fills wait for
-	changed       chan struct{} // see wake; stays closed once the source is removed
+	stateChanged  chan struct{} // see wake; stays closed once the source is removed
 	idleTimer     *time.Timer
 	idleSince     time.Time
 }
@@ -61,8 +61,8 @@ func (s *sliceSource) close() {
 
 // wake makes the waiting fills check s again. The caller holds sliceSourcePool.mu.
 func (s *sliceSource) wake() {
-	close(s.changed)
-	s.changed = make(chan struct{})
+	close(s.stateChanged)
+	s.stateChanged = make(chan struct{})
 }
 
 // readerPosition is the slice that a client is reading.
@@ -111,7 +111,7 @@ func (o *sliceSourcePool) add(s *sliceSource) {
 	if o.bySalt == nil {
 		o.bySalt = map[string][]*sliceSource{}
 	}
-	s.registered, s.busy, s.nextSlice, s.changed = true, true, s.firstSlice, make(chan struct{})
+	s.registered, s.inUse, s.nextSlice, s.stateChanged = true, true, s.firstSlice, make(chan struct{})
 	o.bySalt[s.salt] = append(o.bySalt[s.salt], s)
 	o.count++
 }
@@ -141,20 +141,20 @@ func (o *sliceSourcePool) take(ctx context.Context, salt string, number int64, l
 	s.awaitedSlices = append(s.awaitedSlices, number)
 	defer func() {
 		i := slices.Index(s.awaitedSlices, number)
-		if s.awaitedSlices = slices.Delete(s.awaitedSlices, i, i+1); s.registered && !s.busy {
+		if s.awaitedSlices = slices.Delete(s.awaitedSlices, i, i+1); s.registered && !s.inUse {
 			s.wake() // fills for later slices may be waiting for this fill to advance s
 		}
 	}()
 	for ctx.Err() == nil && s.registered && number >= s.nextSlice {
-		if !s.busy && number == s.nextSlice {
-			s.busy = true
+		if !s.inUse && number == s.nextSlice {
+			s.inUse = true
 			s.idleTimer.Stop()
 			return s
 		}
-		if !s.busy && number == slices.Min(s.awaitedSlices) {
+		if !s.inUse && number == slices.Min(s.awaitedSlices) {
 			return nil // no fill will advance it: the slices in between are stored
 		}
-		changed := s.changed
+		changed := s.stateChanged
 		o.mu.Unlock()
 		select {
 		case <-changed:
@@ -174,7 +174,7 @@ func (o *sliceSourcePool) release(s *sliceSource, next int64) {
 		return
 	}
 	defer o.mu.Unlock()
-	s.busy, s.nextSlice, s.idleSince = false, next, time.Now()
+	s.inUse, s.nextSlice, s.idleSince = false, next, time.Now()
 	s.wake()
 	s.idleTimer = time.AfterFunc(sourceUnusedTimeout, func() { o.checkIdle(s, next) })
 }
@@ -196,7 +196,7 @@ func (o *sliceSourcePool) remove(s *sliceSource) {
 		s.idleTimer.Stop()
 	}
 	s.registered = false
-	close(s.changed)
+	close(s.stateChanged)
 	o.count--
 	o.bySalt[s.salt] = slices.DeleteFunc(o.bySalt[s.salt], func(other *sliceSource) bool { return other == s })
 	if len(o.bySalt[s.salt]) == 0 {
@@ -218,7 +218,7 @@ func (o *sliceSourcePool) hasNearbyReader(s *sliceSource) bool {
 func (o *sliceSourcePool) checkIdle(s *sliceSource, next int64) {
 	o.mu.Lock()
 	switch {
-	case !s.registered || s.busy || s.nextSlice != next:
+	case !s.registered || s.inUse || s.nextSlice != next:
 	case time.Since(s.idleSince) < sourceIdleTimeout && o.hasNearbyReader(s):
 		s.idleTimer.Reset(sourceUnusedTimeout)
 	default:
@@ -245,7 +245,7 @@ func (o *sliceSourcePool) addReader(salt string, p *readerPosition) (leave func(
 		if delete(o.readers[salt], p); len(o.readers[salt]) == 0 {
 			delete(o.readers, salt)
 		}
-		unwanted := slices.DeleteFunc(slices.Clone(o.bySalt[salt]), func(s *sliceSource) bool { return s.busy || !p.isNearSource(s) || o.hasNearbyReader(s) })
+		unwanted := slices.DeleteFunc(slices.Clone(o.bySalt[salt]), func(s *sliceSource) bool { return s.inUse || !p.isNearSource(s) || o.hasNearbyReader(s) })
 		for _, s := range unwanted {
 			o.remove(s)
 		}

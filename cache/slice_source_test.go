@@ -44,7 +44,7 @@ func (v *pausedClient) finish(t *testing.T, want *rangeOrigin) {
 	}
 }
 
-func (v *pausedClient) quit() {
+func (v *pausedClient) disconnect() {
 	v.cancel()
 	close(v.resume)
 	synctest.Wait()
@@ -54,7 +54,7 @@ func (v *pausedClient) quit() {
 func (o *rangeOrigin) expectSlices(t *testing.T, want string) {
 	t.Helper()
 	var got []string
-	for _, value := range o.ranges {
+	for _, value := range o.requestedRanges {
 		off, n, _ := parseRange(value, o.size)
 		got = append(got, fmt.Sprintf("%d-%d", off/sliceBytes, (off+n-1)/sliceBytes))
 	}
@@ -69,7 +69,7 @@ func TestEachClientHasItsOwnSliceSource(t *testing.T) {
 		staying, second, leaving := b.startPausedClient(0, 100), b.startPausedClient(60, 66), b.startPausedClient(80, 100)
 		time.Sleep(sourceIdleTimeout / 2)
 		second.finish(t, o)
-		leaving.quit()
+		leaving.disconnect()
 		if n := b.origin.bodies.openCount.Load(); n != 1 {
 			t.Errorf("%d responses are open for one viewer", n)
 		}
@@ -77,7 +77,7 @@ func TestEachClientHasItsOwnSliceSource(t *testing.T) {
 		if n := b.origin.bodies.openCount.Load(); n != 0 {
 			t.Errorf("%d responses are open after the idle timeout", n)
 		}
-		staying.quit()
+		staying.disconnect()
 		o.expectSlices(t, "0-99 60-65 80-99")
 	})
 }
@@ -99,7 +99,7 @@ func TestSlicesAreFetchedSinglyAtTheLimitOfSources(t *testing.T) {
 		b.origin.handlers[""], b.cache.sliceSources.limit = o.respond, 1
 		first := b.startPausedClient(0, 100)
 		b.startPausedClient(60, 63).finish(t, o)
-		first.quit()
+		first.disconnect()
 		b.startPausedClient(70, 73).finish(t, o)
 		o.expectSlices(t, "0-99 60-60 61-61 62-62 70-72")
 		if n := b.cache.stats.SourcesRefused.Load(); n != 2 {

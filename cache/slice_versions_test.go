@@ -45,8 +45,8 @@ func TestRangesWithoutAStrongETagAreFetchedOnce(t *testing.T) {
 				}
 				// Without Last-Modified, the cache fetches the first slice and then the whole body.
 				// Storing that needs a disk.
-				if c.dated && o.bytesServed != o.size || !c.dated && disk && len(o.ranges) != 2 {
-					t.Errorf("the origin sent %d bytes of %d, for %q", o.bytesServed, o.size, o.ranges)
+				if c.dated && o.bytesServed != o.size || !c.dated && disk && len(o.requestedRanges) != 2 {
+					t.Errorf("the origin sent %d bytes of %d, for %q", o.bytesServed, o.size, o.requestedRanges)
 				}
 			})
 		})
@@ -82,7 +82,7 @@ func TestRangesWithoutAVersionAreForwarded(t *testing.T) {
 				change(o)
 				b.wantRange(o, 3000000, 10)
 				b.wantRange(o, 3000000, 10)
-				if got := strings.Join(o.ranges, " "); got != "bytes=2097152-3145727 bytes=3000000-3000009" {
+				if got := strings.Join(o.requestedRanges, " "); got != "bytes=2097152-3145727 bytes=3000000-3000009" {
 					t.Error(got)
 				}
 			})

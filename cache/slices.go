@@ -41,7 +41,7 @@ type slice struct {
 
 	// The fields below describe one request for a slice of a manifest.
 	bytesReceived    int64 // bytes of the slice already received
-	end              int64 // where the request ends, if it includes further slices
+	requestEnd       int64 // where the request ends, if it includes further slices
 	wantsLaterSlices bool  // the client will need the slices after the request too
 }
 
@@ -53,7 +53,7 @@ func roundUpToSlice(offset int64) int64 {
 // span returns the bytes to request.
 func (s *slice) span() policy.Span {
 	at := policy.Span{Offset: s.number*sliceBytes + s.bytesReceived, Length: sliceBytes - s.bytesReceived}
-	at.Length = max(at.Length, s.end-at.Offset)
+	at.Length = max(at.Length, s.requestEnd-at.Offset)
 	if s.manifest != nil {
 		at.Length = min(at.Length, s.manifest.Size()-at.Offset)
 	}
@@ -87,7 +87,7 @@ func sliceKey(key string, manifest *policy.Response, number int64) string {
 }
 
 // sliceable reports whether a body can be fetched in ranges.
-func sliceable(resp *proxy.Response) bool {
+func canFetchInRanges(resp *proxy.Response) bool {
 	ranges, _ := message.Get(resp.Fields, "accept-ranges")
 	return resp.Code == http.StatusOK && strings.EqualFold(ranges, "bytes") && policy.VersionOf(resp.Fields).Known() && len(resp.Trailer) == 0
 }
@@ -215,7 +215,7 @@ func (x *exchange) fetchRangeOnMiss(fd lookupResult, first int64) bool {
 		x.pass(fd.fwd, "fills-refused")
 		return false
 	}
-	defer reader.leave()
+	defer reader.detach()
 	leader := joinedAs == roleLeader
 	x.r.Outcome = message.Outcome{Fwd: fd.fwd, Collapsed: !leader}
 	x.awaitVerdict(f, leader)
@@ -242,9 +242,9 @@ type sliceSender struct {
 	currentFollower  *follower     // the current slice, if it is being fetched
 	stored           *store.Stored // the current slice, if it is stored
 	prefetchFollower *follower     // the following slice, if it was prefetched; the store may not keep it
-	number           int64
+	currentSlice     int64
 	position         *readerPosition // a copy of number for other goroutines
-	end              int64           // end of the range being sent
+	rangeEnd         int64           // end of the range being sent
 	hadMissingSlice  bool            // a slice was missing
 	noFetch          bool            // no-store or only-if-cached
 	readFailures     int             // stored slices that could not be read
@@ -255,13 +255,13 @@ func (x *exchange) sendSliced(fd *lookupResult, now int64, detail string) bool {
 	defer fd.close()
 	p := fd.resp
 	a := x.conds.SelectParts(x.r.Method, p, p.Size())
-	in := &sliceSender{x: x, lookup: fd, manifest: p, number: -1, position: new(readerPosition), noFetch: x.conds.NoStore(x.r) || x.conds.OnlyIfCached(x.r)}
+	in := &sliceSender{x: x, lookup: fd, manifest: p, currentSlice: -1, position: new(readerPosition), noFetch: x.conds.NoStore(x.r) || x.conds.OnlyIfCached(x.r)}
 	defer in.close()
 	first := policy.Span{Offset: a.Offset, Length: a.Length}
 	if a.Parts != nil {
 		first = a.Parts.Spans[0]
 	}
-	in.end = first.Offset + first.Length
+	in.rangeEnd = first.Offset + first.Length
 	in.position.Store(first.Offset / sliceBytes)
 	defer x.addSliceReader(p.Salt(), in.position)()
 	if a.Length > 0 && x.r.Method != http.MethodHead {
@@ -337,7 +337,7 @@ func (in *sliceSender) tier() string {
 
 func (in *sliceSender) close() {
 	if in.currentFollower != nil {
-		in.currentFollower.leave()
+		in.currentFollower.detach()
 		in.currentFollower = nil
 	}
 	if in.stored != nil {
@@ -345,13 +345,13 @@ func (in *sliceSender) close() {
 		in.stored = nil
 	}
 	if in.prefetchFollower != nil {
-		in.prefetchFollower.leave()
+		in.prefetchFollower.detach()
 		in.prefetchFollower = nil
 	}
 }
 
 // join joins or starts the fill of a slice. A new request includes the missing slices up to offset end.
-func (in *sliceSender) join(number, end int64) (*fill, *follower, role) {
+func (in *sliceSender) joinSliceFill(number, end int64) (*fill, *follower, role) {
 	fd := lookupResult{primaryKey: in.lookup.primaryKey, key: in.lookup.key, order: in.lookup.order}
 	part := &slice{number: number, manifest: in.manifest, clientEnd: end}
 	if in.x.wantsLaterSlices && end > 0 {
@@ -362,17 +362,17 @@ func (in *sliceSender) join(number, end int64) (*fill, *follower, role) {
 
 // seek opens a slice from the store or from a shared fill.
 func (in *sliceSender) seek(number int64) error {
-	if in.number == number {
+	if in.currentSlice == number {
 		return nil
 	}
 	ahead := in.prefetchFollower
-	if ahead != nil && number == in.number+1 && !ahead.fill.sliceFailed() {
+	if ahead != nil && number == in.currentSlice+1 && !ahead.fill.sliceFailed() {
 		in.prefetchFollower = nil
 	} else {
 		ahead = nil
 	}
 	in.close()
-	in.number, in.currentFollower = number, ahead
+	in.currentSlice, in.currentFollower = number, ahead
 	in.position.Store(number)
 	x := in.x
 	key := sliceKey(in.lookup.key, in.manifest, number)
@@ -385,7 +385,7 @@ func (in *sliceSender) seek(number int64) error {
 			return errManifestOutdated // evicted since the lookup
 		}
 		in.hadMissingSlice = true
-		_, in.currentFollower, joinedAs = in.join(number, in.end)
+		_, in.currentFollower, joinedAs = in.joinSliceFill(number, in.rangeEnd)
 	}
 	if in.currentFollower == nil {
 		return errors.New("cache: too many fetches are in flight")
@@ -418,24 +418,24 @@ func (in *sliceSender) checkFirstMissingSlice() error {
 		if c.store.Has(c.store.Hasher().Key(key)) {
 			continue
 		}
-		if x.peer != nil {
+		if x.peerWriter != nil {
 			in.hadMissingSlice = true // not a hit, or the peer would blame this node for a slow origin
 		}
-		if in.noFetch || x.peer != nil && number/slicesPerOwnerRun != in.number/slicesPerOwnerRun { // that run has its own owner
+		if in.noFetch || x.peerWriter != nil && number/slicesPerOwnerRun != in.currentSlice/slicesPerOwnerRun { // that run has its own owner
 			break
 		}
-		end := in.end
-		if number < in.number || number > in.number+sourceLookaheadSlices {
+		end := in.rangeEnd
+		if number < in.currentSlice || number > in.currentSlice+sourceLookaheadSlices {
 			end = 0 // fetch one slice: a source would be idle until the client reaches it
 		}
-		f, reader, _ := in.join(number, end)
+		f, reader, _ := in.joinSliceFill(number, end)
 		if f == nil {
 			break
 		}
-		reader.leave()
+		reader.detach()
 		x.signalWaiting()
 		select {
-		case <-f.ready:
+		case <-f.verdictReady:
 			if f.verdict != verdictFailed && f.sliceKey != key {
 				return errManifestOutdated
 			}
@@ -448,15 +448,15 @@ func (in *sliceSender) checkFirstMissingSlice() error {
 
 // prefetch starts fetching the next slice, so that the client does not stall at each boundary.
 func (in *sliceSender) prefetch() {
-	next := in.number + 1
-	if in.prefetchFollower == nil && next*sliceBytes < in.end && !in.x.cache.has(sliceKey(in.lookup.key, in.manifest, next)) {
-		_, in.prefetchFollower, _ = in.join(next, in.end)
+	next := in.currentSlice + 1
+	if in.prefetchFollower == nil && next*sliceBytes < in.rangeEnd && !in.x.cache.has(sliceKey(in.lookup.key, in.manifest, next)) {
+		_, in.prefetchFollower, _ = in.joinSliceFill(next, in.rangeEnd)
 	}
 }
 
 // send writes body[off:off+n], slice by slice.
 func (in *sliceSender) send(off, n int64) {
-	for in.end = off + n; off < in.end; {
+	for in.rangeEnd = off + n; off < in.rangeEnd; {
 		if err := in.seek(off / sliceBytes); err != nil {
 			panic(http.ErrAbortHandler) // the header has been sent
 		}
@@ -464,7 +464,7 @@ func (in *sliceSender) send(off, n int64) {
 			in.prefetch()
 		}
 		from := off % sliceBytes
-		m := min(sliceBytes-from, in.end-off)
+		m := min(sliceBytes-from, in.rangeEnd-off)
 		switch {
 		case in.stored == nil:
 			in.currentFollower.advance(from - in.currentFollower.off)
@@ -487,11 +487,11 @@ func (in *sliceSender) sendStored(off, n int64) int64 {
 	}
 	c := in.x.cache
 	c.stats.StoreErrors.Add(1)
-	key := sliceKey(in.lookup.key, in.manifest, in.number)
+	key := sliceKey(in.lookup.key, in.manifest, in.currentSlice)
 	if in.readFailures++; in.readFailures > lookupAttemptsMax || c.store.Remove(c.store.Hasher().Key(key)) != nil {
 		panic(http.ErrAbortHandler)
 	}
 	in.close()
-	in.number = -1
+	in.currentSlice = -1
 	return sent
 }

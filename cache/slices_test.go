@@ -25,15 +25,15 @@ import (
 // rangeOrigin is an origin with range support. Its body has size bytes, each determined by its offset
 // and seed.
 type rangeOrigin struct {
-	mu           sync.Mutex
-	size         int64
-	etag         string
-	seed         byte
-	ranges       []string // requested ranges; "" for the whole body
-	bytesServed  int64    // body bytes that were read
-	noRanges     bool
-	lastModified string // Last-Modified, if any
-	cacheControl string // Cache-Control, if not the default
+	mu              sync.Mutex
+	size            int64
+	etag            string
+	seed            byte
+	requestedRanges []string // requested ranges; "" for the whole body
+	bytesServed     int64    // body bytes that were read
+	noRanges        bool
+	lastModified    string // Last-Modified, if any
+	cacheControl    string // Cache-Control, if not the default
 }
 
 func (o *rangeOrigin) bytes(off, n int64) []byte { return patternBytes(off, n, o.seed) }
@@ -55,7 +55,7 @@ func (o *rangeOrigin) respond(r *http.Request) (*http.Response, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	value := r.Header.Get("Range")
-	o.ranges = append(o.ranges, value)
+	o.requestedRanges = append(o.requestedRanges, value)
 	h := http.Header{"Cache-Control": {"max-age=60"}, "Etag": {o.etag}, "Accept-Ranges": {"bytes"}}
 	if o.lastModified != "" {
 		h.Set("Last-Modified", o.lastModified)
@@ -148,8 +148,8 @@ func TestSeekFetchesOnlyNeededSlices(t *testing.T) {
 				t.Error(got)
 			}
 		}
-		if o.bytesServed > 3<<20 || len(o.ranges) > 3 {
-			t.Error("the origin sent", o.bytesServed, "bytes for", o.ranges)
+		if o.bytesServed > 3<<20 || len(o.requestedRanges) > 3 {
+			t.Error("the origin sent", o.bytesServed, "bytes for", o.requestedRanges)
 		}
 	})
 }
@@ -162,8 +162,8 @@ func TestRangeOfSmallObjectStoresFullBody(t *testing.T) {
 			t.Error(w.status, w.body.Len())
 		}
 		w := b.do(context.Background(), b.request("GET", "/video"))
-		if w.sentHeader.Get("Cache-Status") != "edge; hit; ttl=60" || !bytes.Equal(w.body.Bytes(), o.bytes(0, 1000)) || len(o.ranges) != 1 {
-			t.Error(w.sentHeader, o.ranges)
+		if w.sentHeader.Get("Cache-Status") != "edge; hit; ttl=60" || !bytes.Equal(w.body.Bytes(), o.bytes(0, 1000)) || len(o.requestedRanges) != 1 {
+			t.Error(w.sentHeader, o.requestedRanges)
 		}
 	})
 }
@@ -175,7 +175,7 @@ func TestOnlyMissingSlicesAreFetched(t *testing.T) {
 		b, o := newRangeFixture(t, size, disk)
 		b.getRange("bytes=2097152-2097153") // fetches slice 2, but not slice 3
 		b.getRange("bytes=-5")
-		before := len(o.ranges)
+		before := len(o.requestedRanges)
 		w := b.do(context.Background(), b.request("GET", "/video"))
 		synctest.Wait()
 		if w.status != 200 || !bytes.Equal(w.body.Bytes(), o.bytes(0, size)) || w.aborted {
@@ -184,8 +184,8 @@ func TestOnlyMissingSlicesAreFetched(t *testing.T) {
 		if got := w.sentHeader.Get("Cache-Status"); got != "edge; fwd=partial; ttl=60; stored" {
 			t.Error(got)
 		}
-		if got := strings.Join(o.ranges[before:], " "); got != "bytes=0-2097151 bytes=3145728-5242879" {
-			t.Error("asked for", o.ranges[before:])
+		if got := strings.Join(o.requestedRanges[before:], " "); got != "bytes=0-2097151 bytes=3145728-5242879" {
+			t.Error("asked for", o.requestedRanges[before:])
 		}
 		if w = b.do(context.Background(), b.request("GET", "/video")); w.sentHeader.Get("Cache-Status") != "edge; hit; ttl=60" || w.body.Len() != int(size) {
 			t.Error(w.sentHeader, w.body.Len())
@@ -201,8 +201,8 @@ func TestLargeFullResponseIsSliced(t *testing.T) {
 		if w.status != 200 || w.aborted || !bytes.Equal(w.body.Bytes(), o.bytes(0, size)) {
 			t.Fatal(w.status, w.body.Len(), w.aborted)
 		}
-		if o.ranges[0] != "" || b.cache.stats.Sliced.Load() != 1 || o.bytesServed > size+1<<20 {
-			t.Error(o.ranges[0], b.cache.stats.Sliced.Load(), o.bytesServed)
+		if o.requestedRanges[0] != "" || b.cache.stats.Sliced.Load() != 1 || o.bytesServed > size+1<<20 {
+			t.Error(o.requestedRanges[0], b.cache.stats.Sliced.Load(), o.bytesServed)
 		}
 	})
 }
@@ -283,7 +283,7 @@ func TestStaleSlicesAreValidated(t *testing.T) {
 		if got := w.sentHeader.Get("Cache-Status"); got != "edge; fwd=stale; fwd-status=304; ttl=60; stored" || w.body.Len() != 11 {
 			t.Error(got)
 		}
-		if got := strings.Join(o.ranges, ","); got != "bytes=0-1048575,bytes=0-1048575" {
+		if got := strings.Join(o.requestedRanges, ","); got != "bytes=0-1048575,bytes=0-1048575" {
 			t.Error(got)
 		}
 	})
@@ -303,8 +303,8 @@ func TestSlicesCollapse(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		if len(o.ranges) != 1 {
-			t.Error(o.ranges)
+		if len(o.requestedRanges) != 1 {
+			t.Error(o.requestedRanges)
 		}
 	})
 }
@@ -427,7 +427,7 @@ func TestStoredSlicesServeWithoutFetch(t *testing.T) {
 		b.origin.handlers[""] = o.respond
 		b.getRange("bytes=2000000-3999999")
 		b.getRange("bytes=0-9")
-		o.ranges = nil
+		o.requestedRanges = nil
 		for _, tt := range []struct {
 			directive, value, status string
 			code                     int
@@ -447,8 +447,8 @@ func TestStoredSlicesServeWithoutFetch(t *testing.T) {
 				t.Error(tt, w.status, got)
 			}
 		}
-		if len(o.ranges) != 1 || o.ranges[0] != "bytes=9000000-9000009" {
-			t.Error("the origin was asked for", o.ranges)
+		if len(o.requestedRanges) != 1 || o.requestedRanges[0] != "bytes=9000000-9000009" {
+			t.Error("the origin was asked for", o.requestedRanges)
 		}
 		head := b.do(context.Background(), b.request("HEAD", "/video", message.Field{"cache-control", "only-if-cached"}))
 		if head.status != 200 || head.sentHeader.Get("Content-Length") != "10485760" {

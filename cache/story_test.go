@@ -97,7 +97,7 @@ type fixture struct {
 	authority string
 	close     func()
 	purgeLog  purgeLog
-	rules     route.KeyRules // the active key rules
+	keyRules  route.KeyRules // the active key rules
 	// wrap decorates the store.
 	storeWrappers []func(Store) Store
 }
@@ -115,7 +115,7 @@ func newFixture(t *testing.T, host route.Host, disk bool, wrap ...func(Store) St
 func newFixtureWithDisk(t *testing.T, host route.Host, disk store.DiskConfig, wrap ...func(Store) Store) *fixture {
 	t.Helper()
 	b := &fixture{dir: disk.Path, t: t, storeWrappers: wrap, origin: &scriptedOrigin{handlers: map[string]originFunc{}}}
-	if err := b.apply(host); err != nil {
+	if err := b.applyHostConfig(host); err != nil {
 		t.Fatal(err)
 	}
 	b.open(disk)
@@ -124,7 +124,7 @@ func newFixtureWithDisk(t *testing.T, host route.Host, disk store.DiskConfig, wr
 }
 
 // apply activates rules, as a reload does.
-func (b *fixture) apply(host route.Host) error {
+func (b *fixture) applyHostConfig(host route.Host) error {
 	host.Names, host.Origin = append(host.Names, "*"), "o"
 	hosts := []route.Host{host}
 	table, err := route.NewTable(hosts)
@@ -135,13 +135,13 @@ func (b *fixture) apply(host route.Host) error {
 	rules := route.KeyRulesOf(hosts)
 	if b.cache != nil {
 		since := b.cache.purges.FutureOrder()
-		if err := rules.UpdateSince(b.rules, since); err != nil {
+		if err := rules.UpdateSince(b.keyRules, since); err != nil {
 			return err
 		}
 		b.cache.purges.AdvanceOrderTo(since)
 	}
 	table.SetKeysSince(rules)
-	b.rules = rules
+	b.keyRules = rules
 	return nil
 }
 
@@ -160,8 +160,8 @@ func (b *fixture) open(disk store.DiskConfig) {
 	for _, wrap := range b.storeWrappers {
 		st = wrap(st)
 	}
-	b.replay(tiered, func() {
-		b.cache = New(Config{Store: st, Proxy: proxy.New(proxy.Config{Origin: cachetest.Origin(b.origin.respond)}), Match: b.match})
+	b.startAndReplayPurges(tiered, func() {
+		b.cache = New(Config{Store: st, Proxy: proxy.New(proxy.Config{Origin: cachetest.Origin(b.origin.respond)}), Match: b.matchRoute})
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	ran := make(chan error, 2)
@@ -389,13 +389,13 @@ func runStory(t *testing.T, story *txtar.Archive, disk bool) {
 			fields = append(fields, message.Field{strings.ToLower(name), strings.TrimSpace(value)})
 		}
 		verb, rest, _ := strings.Cut(line, " ")
-		if err := b.step(verb, rest, fields, files); err != nil {
+		if err := b.runStoryStep(verb, rest, fields, files); err != nil {
 			t.Errorf("line %d: %s: %v", i+1, line, err)
 		}
 	}
 }
 
-func (b *fixture) step(verb, rest string, fields []message.Field, files map[string][]byte) error {
+func (b *fixture) runStoryStep(verb, rest string, fields []message.Field, files map[string][]byte) error {
 	arg, value, _ := strings.Cut(rest, " ")
 	switch verb {
 	case "origin":
@@ -414,7 +414,7 @@ func (b *fixture) step(verb, rest string, fields []message.Field, files map[stri
 		if err := yaml.Load(files[arg], &host); err != nil {
 			return err
 		}
-		return b.apply(host)
+		return b.applyHostConfig(host)
 	case "authority":
 		b.authority = arg
 	case "purge", "sweep", "restart", "crash", "fence", "unfence":
@@ -501,6 +501,6 @@ func (o *scriptedOrigin) check(verb, arg, value string) error {
 	return nil
 }
 
-func (b *fixture) match(host, target string) (*route.Route, error) {
+func (b *fixture) matchRoute(host, target string) (*route.Route, error) {
 	return b.routes.Match(host, target)
 }

@@ -94,7 +94,7 @@ func (c *Cache) storedOrInFlight(key string, url uint64, own *fill) bool {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	inFlight := c.inFlight.countByURL[url]
+	inFlight := c.inFlightFetches.countByURL[url]
 	if own != nil && own.purgeNames.URL == url {
 		inFlight--
 	}

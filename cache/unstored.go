@@ -37,7 +37,7 @@ func (x *exchange) sendUnstored(f *fill, leader bool) {
 // response. If that is not possible, it returns why the original request must be forwarded.
 func (x *exchange) adaptUnstored(f *fill) (why string) {
 	resp := f.unstoredResult
-	if f.uncacheable && cachekey.OmitsNeededInput(x.r) && x.peer == nil {
+	if f.uncacheable && cachekey.OmitsNeededInput(x.r) && x.peerWriter == nil {
 		return f.detail
 	}
 	if resp.Code == http.StatusRequestedRangeNotSatisfiable && (x.conds.MultipleRanges() || x.conds.HasIfRange()) {

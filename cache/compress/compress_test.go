@@ -68,7 +68,7 @@ func TestClosedQueueRunsNothing(t *testing.T) {
 	q.Add(Job{}, 1<<62, 0)
 	<-started
 	q.Close()
-	if q.Add(Job{}, 1<<63, 0); ran != 1 || q.workers != 0 || q.jobs != nil {
-		t.Errorf("%d jobs ran, %d workers, waiting %v", ran, q.workers, q.jobs)
+	if q.Add(Job{}, 1<<63, 0); ran != 1 || q.workerCount != 0 || q.jobs != nil {
+		t.Errorf("%d jobs ran, %d workers, waiting %v", ran, q.workerCount, q.jobs)
 	}
 }

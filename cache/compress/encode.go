@@ -45,7 +45,7 @@ const (
 )
 
 // encoders pools the idle encoders of each mode and coding.
-var encoders = [Streaming + 1][len(route.Codings)]sync.Pool{}
+var encoderPools = [Streaming + 1][len(route.Codings)]sync.Pool{}
 
 // Encoder compresses one body.
 type Encoder struct {
@@ -61,7 +61,7 @@ type codec interface {
 
 // NewEncoder returns an Encoder that writes to w. Close ends the body.
 func NewEncoder(w io.Writer, coding int, mode Mode) Encoder {
-	pool := &encoders[mode][coding]
+	pool := &encoderPools[mode][coding]
 	c, ok := pool.Get().(codec)
 	if !ok {
 		c = newCodec(route.Codings[coding], mode)

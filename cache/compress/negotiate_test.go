@@ -53,18 +53,18 @@ func TestCodingWeights(t *testing.T) {
 		{"brotli, gzipp, zst", ""},
 		{"deflate, compress", ""},
 	} {
-		if got := ranking(ParseWeights([]message.Field{{"accept", "br"}, {message.AcceptEncoding, tt.in}})); got != tt.want {
+		if got := rankedCodings(ParseWeights([]message.Field{{"accept", "br"}, {message.AcceptEncoding, tt.in}})); got != tt.want {
 			t.Errorf("%q: %q, want %q", tt.in, got, tt.want)
 		}
 	}
 	two := []message.Field{{message.AcceptEncoding, "br;q=0.1"}, {message.AcceptEncoding, "gzip"}}
-	if got := ranking(ParseWeights(two)); got != "gzip br" {
+	if got := rankedCodings(ParseWeights(two)); got != "gzip br" {
 		t.Error("two lines:", got)
 	}
 }
 
 // ranking lists the acceptable codings that are not ranked below identity, best first.
-func ranking(w Weights) (list string) {
+func rankedCodings(w Weights) (list string) {
 	for left := Set(7); ; {
 		i := w.Best(left)
 		if i < 0 {

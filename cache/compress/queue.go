@@ -14,20 +14,20 @@ const coresPerWorker, memoryPerWorker = 4, 512 << 20
 
 // Queue runs a limited number of jobs at a time. Its goroutines exist only while there is work.
 type Queue struct {
-	run    func(Job)
-	recent recentJobs
-	slots  chan struct{} // one for each running job
-	worker sync.WaitGroup
+	runJob      func(Job)
+	recentJobs  recentJobs
+	workerSlots chan struct{} // one for each running job
+	workersWG   sync.WaitGroup
 
-	mu      sync.Mutex
-	jobs    []Job
-	workers int
-	closed  bool
+	mu          sync.Mutex
+	jobs        []Job
+	workerCount int
+	closed      bool
 }
 
 // NewQueue returns a Queue that calls run for each job, with workers to suit this machine.
 func NewQueue(run func(Job)) *Queue {
-	return &Queue{run: run, slots: make(chan struct{}, Workers(machine.Cores(), machine.Memory()))}
+	return &Queue{runJob: run, workerSlots: make(chan struct{}, Workers(machine.Cores(), machine.Memory()))}
 }
 
 // Workers returns the number of workers for a machine with these cores and bytes of memory.
@@ -39,9 +39,9 @@ func Workers(cores int, memory int64) int {
 // ends.
 func (q *Queue) Run(ctx context.Context, job Job) {
 	select {
-	case q.slots <- struct{}{}:
-		defer func() { <-q.slots }()
-		q.run(job)
+	case q.workerSlots <- struct{}{}:
+		defer func() { <-q.workerSlots }()
+		q.runJob(job)
 	case <-ctx.Done():
 	}
 }
@@ -56,7 +56,7 @@ func (q *Queue) HalfFull() bool {
 // Add queues a job, unless one with the same hash was added in the last RetrySeconds. It copies
 // the job's keys, never waits for a worker, and reports false if the queue is full.
 func (q *Queue) Add(job Job, hash uint64, now int64) bool {
-	if !q.recent.add(hash, now) {
+	if !q.recentJobs.add(hash, now) {
 		return true
 	}
 	q.mu.Lock()
@@ -66,9 +66,9 @@ func (q *Queue) Add(job Job, hash uint64, now int64) bool {
 	}
 	job.Key, job.CopyKey = strings.Clone(job.Key), strings.Clone(job.CopyKey)
 	q.jobs = append(q.jobs, job)
-	if q.workers < cap(q.slots) {
-		q.workers++
-		q.worker.Go(func() {
+	if q.workerCount < cap(q.workerSlots) {
+		q.workerCount++
+		q.workersWG.Go(func() {
 			for job, ok := q.next(); ok; job, ok = q.next() {
 				q.Run(context.Background(), job)
 			}
@@ -82,7 +82,7 @@ func (q *Queue) next() (job Job, ok bool) {
 	defer q.mu.Unlock()
 	if len(q.jobs) == 0 || q.closed {
 		q.jobs = nil
-		q.workers--
+		q.workerCount--
 		return job, false
 	}
 	job, q.jobs = q.jobs[0], q.jobs[1:]
@@ -98,7 +98,7 @@ func (q *Queue) Close() {
 }
 
 // Wait returns when the queue is idle. It must not run concurrently with Add.
-func (q *Queue) Wait() { q.worker.Wait() }
+func (q *Queue) Wait() { q.workersWG.Wait() }
 
 // Job requests a compressed copy of the response with this key and salt.
 type Job struct {

@@ -35,12 +35,12 @@ const (
 // Limiter admits Streams. A Stream occupies memory while it is open, but a core only while it compresses: not
 // while it waits for the origin or the client.
 type Limiter struct {
-	coreSlots chan struct{}
-	active    atomic.Int64 // streams that hold a core or wait for one
-	start     time.Time
-	busySince atomic.Int64 // when the last free core was taken, relative to start
+	coreSlots     chan struct{}
+	activeStreams atomic.Int64 // streams that hold a core or wait for one
+	createdAt     time.Time
+	busySince     atomic.Int64 // when the last free core was taken, relative to start
 
-	encoders, buffers budget
+	encoderBudget, bufferBudget budget
 
 	mu            sync.Mutex
 	streamsByBody map[string]int64 // number of open streams, by body
@@ -57,9 +57,9 @@ func (b *budget) fits(n int64) bool { return b.used.Load()+n <= b.limit }
 // NewLimiter returns a Limiter for a machine with these cores and bytes of memory. Streams use half the cores.
 func NewLimiter(cores int, memory int64) *Limiter {
 	return &Limiter{
-		coreSlots: make(chan struct{}, max(1, cores/2)), start: time.Now(), streamsByBody: map[string]int64{},
-		encoders: budget{limit: max(encoderMemoryBytes, memory/streamMemoryShare)},
-		buffers:  budget{limit: memory / bufferMemoryShare},
+		coreSlots: make(chan struct{}, max(1, cores/2)), createdAt: time.Now(), streamsByBody: map[string]int64{},
+		encoderBudget: budget{limit: max(encoderMemoryBytes, memory/streamMemoryShare)},
+		bufferBudget:  budget{limit: memory / bufferMemoryShare},
 	}
 }
 
@@ -75,11 +75,11 @@ func (l *Limiter) Refuses(length int64) bool {
 // budgetFor returns the budget that a new stream would use and its cost, or nil if a limit is reached.
 func (l *Limiter) budgetFor(length int64) (from *budget, cost int64) {
 	switch {
-	case l.active.Load() >= int64(cap(l.coreSlots))*queuedStreamsPerCore && time.Since(l.start)-time.Duration(l.busySince.Load()) >= burstTime:
-	case l.encoders.fits(encoderMemoryBytes):
-		return &l.encoders, encoderMemoryBytes
-	case length > 0 && length <= bufferedBodyMax && l.buffers.fits(2*length):
-		return &l.buffers, 2 * length
+	case l.activeStreams.Load() >= int64(cap(l.coreSlots))*queuedStreamsPerCore && time.Since(l.createdAt)-time.Duration(l.busySince.Load()) >= burstTime:
+	case l.encoderBudget.fits(encoderMemoryBytes):
+		return &l.encoderBudget, encoderMemoryBytes
+	case length > 0 && length <= bufferedBodyMax && l.bufferBudget.fits(2*length):
+		return &l.bufferBudget, 2 * length
 	}
 	return nil, 0
 }
@@ -99,7 +99,7 @@ func (l *Limiter) Open(coding int, body string, length int64) *Stream {
 	from.used.Add(cost)
 	l.streamsByBody[body]++
 	s := &Stream{limiter: l, budget: from, reservedBytes: cost, coding: coding, bodyID: body}
-	if from == &l.buffers {
+	if from == &l.bufferBudget {
 		s.bufferedInput = make([]byte, 0, length)
 	}
 	return s
@@ -146,10 +146,10 @@ func (s *Stream) Finish(piece []byte) []byte {
 
 func (s *Stream) encode(piece []byte, then func(codec) error) []byte {
 	l := s.limiter
-	if l.active.Add(1) == int64(cap(l.coreSlots)) {
-		l.busySince.Store(int64(time.Since(l.start)))
+	if l.activeStreams.Add(1) == int64(cap(l.coreSlots)) {
+		l.busySince.Store(int64(time.Since(l.createdAt)))
 	}
-	defer l.active.Add(-1)
+	defer l.activeStreams.Add(-1)
 	l.coreSlots <- struct{}{}
 	defer func() { <-l.coreSlots }()
 	s.out.Reset()

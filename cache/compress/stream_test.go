@@ -46,8 +46,8 @@ func TestStreamsOfOneBodyAreLimited(t *testing.T) {
 			s.Release()
 		}
 	}
-	if l.encoders.used.Load() != 0 || len(l.streamsByBody) != 0 {
-		t.Error("left open:", l.encoders.used.Load(), l.streamsByBody)
+	if l.encoderBudget.used.Load() != 0 || len(l.streamsByBody) != 0 {
+		t.Error("left open:", l.encoderBudget.used.Load(), l.streamsByBody)
 	}
 }
 
@@ -71,11 +71,11 @@ func TestBusyCoresRefuseStreams(t *testing.T) {
 			queue(burst)
 			time.Sleep(burstTime)
 			if queue(max(0, queuedStreamsPerCore-burst)); l.Open(1, "", -1) != nil {
-				t.Error("admitted behind", l.active.Load(), "others")
+				t.Error("admitted behind", l.activeStreams.Load(), "others")
 			}
 			<-l.coreSlots
-			if synctest.Wait(); l.Refuses(-1) || l.encoders.used.Load() != 0 {
-				t.Error("still full;", l.encoders.used.Load(), "bytes are used")
+			if synctest.Wait(); l.Refuses(-1) || l.encoderBudget.used.Load() != 0 {
+				t.Error("still full;", l.encoderBudget.used.Load(), "bytes are used")
 			}
 			l.coreSlots <- struct{}{}
 		}
@@ -107,8 +107,8 @@ func TestBodiesAreBufferedAtEncoderLimit(t *testing.T) {
 		}
 		s.Release()
 	}
-	if l.buffers.limit = 1 << 30; l.buffers.used.Load() != 0 || l.Refuses(bufferedBodyMax) || !l.Refuses(bufferedBodyMax+1) {
-		t.Error("wrong limit;", l.buffers.used.Load(), "bytes are used")
+	if l.bufferBudget.limit = 1 << 30; l.bufferBudget.used.Load() != 0 || l.Refuses(bufferedBodyMax) || !l.Refuses(bufferedBodyMax+1) {
+		t.Error("wrong limit;", l.bufferBudget.used.Load(), "bytes are used")
 	}
 }
 

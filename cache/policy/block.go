@@ -17,7 +17,7 @@ func Prepare(header []byte, encoders *[message.ProtoCount]message.Encoder) (*Res
 	if err != nil {
 		return nil, 0, err
 	}
-	if p.varyBy == nil && !p.sliced && p.trailers == nil { // other responses are never served inline
+	if p.varyBy == nil && !p.isManifest && p.trailers == nil { // other responses are never served inline
 		p.encoders = encoders
 	}
 	const fieldSize, responseSize = 32, 256
@@ -36,7 +36,7 @@ const (
 // Block returns the wire form of the headers that all full responses from p have in common, or nil if
 // the protocol has no encoder. The first hit builds it. length is the body length.
 func (p *Response) Block(proto message.Proto, length int64) []byte {
-	slot := &p.blocks[proto-1]
+	slot := &p.headerBlocks[proto-1]
 	if first := (*byte)(atomic.LoadPointer(slot)); first != nil {
 		n := binary.LittleEndian.Uint32(unsafe.Slice(first, blockPrefixBytes))
 		return unsafe.Slice(first, blockPrefixBytes+n)[blockPrefixBytes:]

@@ -30,7 +30,7 @@ func (p *Response) Encode() []byte {
 	switch {
 	case p.varyBy != nil:
 		kind = kindVary
-	case p.sliced:
+	case p.isManifest:
 		kind = kindSliced
 	case p.salt != "":
 		kind = kindCompressible
@@ -38,7 +38,7 @@ func (p *Response) Encode() []byte {
 	b := append(make([]byte, 0, len(p.fields.encoded)+64), codecVersion, kind)
 	if kind == kindVary {
 		b = appendString(b, p.salt)
-		b = binary.AppendUvarint(b, uint64(p.variants))
+		b = binary.AppendUvarint(b, uint64(p.variantCount))
 		b = binary.AppendUvarint(b, uint64(len(p.varyBy)))
 		for _, name := range p.varyBy {
 			b = appendString(b, name)
@@ -51,7 +51,7 @@ func (p *Response) Encode() []byte {
 	}
 	b = p.fields.appendEncoded(b)
 	b = appendFields(b, p.trailers)
-	if p.sliced {
+	if p.isManifest {
 		b = binary.AppendVarint(appendString(b, p.salt), p.slicedSize)
 	} else if p.salt != "" {
 		b = appendString(b, p.salt)
@@ -81,7 +81,7 @@ func Decode(b []byte) (*Response, error) {
 		return nil, fmt.Errorf("%w: version %d", errEncoding, version)
 	case kind == kindVary:
 		p.salt = d.string()
-		p.variants = uint16(d.uvarint())
+		p.variantCount = uint16(d.uvarint())
 		p.varyBy = make([]string, 0, 4)
 		for range d.count() {
 			p.varyBy = append(p.varyBy, d.string())
@@ -94,7 +94,7 @@ func Decode(b []byte) (*Response, error) {
 		p.fields = d.packedFields()
 		p.trailers = d.fields()
 		if kind == kindSliced {
-			p.sliced, p.salt, p.slicedSize = true, d.string(), d.varint()
+			p.isManifest, p.salt, p.slicedSize = true, d.string(), d.varint()
 		}
 		if kind == kindCompressible {
 			p.salt = d.string()

@@ -190,7 +190,7 @@ func (c *Conditions) OnlyIfCached(r *message.Request) bool {
 
 // MayShare reports whether the request's Authorization, if any, allows using p (RFC 9111 3.5).
 func (c *Conditions) MayShare(p *Response) bool {
-	return !c.Authorization || p.has(flagAllowsAuthorization)
+	return !c.Authorization || p.hasFlag(flagAllowsAuthorization)
 }
 
 // Use returns how p may be used for the request now, and the reason to give if it is forwarded.
@@ -207,7 +207,7 @@ func (c *Conditions) Use(r *message.Request, p *Response, now int64) (Use, messa
 // RequestsReload reports whether the request demands revalidation of p, and p's TTL is only a guess.
 // Unlike the other request directives, this applies on every route.
 func (c *Conditions) RequestsReload(r *message.Request, p *Response, now int64) bool {
-	if !c.hasDirectives || !p.has(flagHeuristic) {
+	if !c.hasDirectives || !p.hasFlag(flagHeuristic) {
 		return false
 	}
 	d := parseDirectives(r.Fields, "cache-control")

@@ -55,12 +55,12 @@ func TestParseRange(t *testing.T) {
 		off, n int64
 		want   rangeVerdict
 	}{
-		{"bytes=0-0", 10, 0, 1, rangeOne},
-		{"bytes=0-", 10, 0, 10, rangeOne},
-		{"BYTES=9-", 10, 9, 1, rangeOne},
-		{"bytes=-1", 10, 9, 1, rangeOne},
-		{"bytes=-99", 10, 0, 10, rangeOne},
-		{"bytes=0-99999999999999999999", 10, 0, 10, rangeOne},
+		{"bytes=0-0", 10, 0, 1, rangeSingle},
+		{"bytes=0-", 10, 0, 10, rangeSingle},
+		{"BYTES=9-", 10, 9, 1, rangeSingle},
+		{"bytes=-1", 10, 9, 1, rangeSingle},
+		{"bytes=-99", 10, 0, 10, rangeSingle},
+		{"bytes=0-99999999999999999999", 10, 0, 10, rangeSingle},
 		{"bytes=99999999999999999999-", 10, 0, 0, rangeUnsatisfiable},
 		{"bytes=10-", 10, 0, 0, rangeUnsatisfiable},
 		{"bytes=-0", 10, 0, 0, rangeUnsatisfiable},
@@ -86,7 +86,7 @@ func FuzzParseRange(f *testing.F) {
 	f.Add("bytes=0-1", int64(10))
 	f.Fuzz(func(t *testing.T, value string, size int64) {
 		size &= 1<<62 - 1
-		if off, n, v := parseRange(value, size); v == rangeOne && (off < 0 || n <= 0 || off+n > size) {
+		if off, n, v := parseRange(value, size); v == rangeSingle && (off < 0 || n <= 0 || off+n > size) {
 			t.Errorf("%q of %d: %d+%d", value, size, off, n)
 		}
 	})
@@ -106,7 +106,7 @@ func FuzzParseRanges(f *testing.F) {
 	f.Fuzz(func(t *testing.T, value string, size int64) {
 		size &= 1<<40 - 1
 		spans, verdict := parseRanges(value, size)
-		if verdict != rangeOne {
+		if verdict != rangeSingle {
 			return
 		}
 		total := int64(0)

@@ -33,16 +33,16 @@ func (p *Received) coversCookies() bool {
 }
 
 // HasStatedTTL reports whether the origin or a freshness rule gave p a TTL above zero.
-func (p *Response) HasStatedTTL() bool { return !p.has(flagHeuristic) && p.hasTTL() }
+func (p *Response) HasStatedTTL() bool { return !p.hasFlag(flagHeuristic) && p.hasTTL() }
 
 // HasGuessedTTL reports whether p has a TTL above zero that was guessed from Last-Modified, and lacks
 // no-cache.
 func (p *Response) HasGuessedTTL() bool {
-	return p.has(flagHeuristic) && p.hasTTL() && !p.has(flagNoCache)
+	return p.hasFlag(flagHeuristic) && p.hasTTL() && !p.hasFlag(flagNoCache)
 }
 
 // Anonymous reports whether the key and Vary are known to cover all cookies that the origin saw.
-func (p *Response) Anonymous() bool { return p.has(flagAnonymous) }
+func (p *Response) Anonymous() bool { return p.hasFlag(flagAnonymous) }
 
 // MayBePersonal reports whether p may belong to one visitor, so that no other request may use it. Such a
 // response was stored by a release without flagAnonymous, or is the result of one visitor's revalidation.

@@ -43,7 +43,7 @@ func (d *DiscardedResponses) Add(status int, fields []message.Field, static bool
 	if p.directives.noStore {
 		d.directives = addMissing(d.directives, "no-store")
 	}
-	unshared := d.request != nil && !static && !d.route.Bypass && !d.reusable(status, fields, now)
+	unshared := d.request != nil && !static && !d.route.Bypass && !d.isReusable(status, fields, now)
 	if unshared || personalReason(d.route, p.Fields, &p.directives, false) != "" {
 		d.directives = addMissing(d.directives, "private")
 	}
@@ -60,7 +60,7 @@ func (d *DiscardedResponses) Add(status int, fields []message.Field, static bool
 }
 
 // reusable reports whether a response could be stored and sent to other requests without revalidation.
-func (d *DiscardedResponses) reusable(status int, fields []message.Field, now time.Time) bool {
+func (d *DiscardedResponses) isReusable(status int, fields []message.Field, now time.Time) bool {
 	p := d.receive(status, fields, now)
 	p.Anonymous = !cachekey.SendsUnkeyedCookies(d.request)
 	_, authorized := d.request.Field("authorization")
@@ -106,7 +106,7 @@ func (d *DiscardedResponses) ApplyTo(fields []message.Field) []message.Field {
 		}
 	}
 	for _, name := range names {
-		fields = message.Set(fields, name, d.restrict(message.Values(fields, name)))
+		fields = message.Set(fields, name, d.restrictCacheControl(message.Values(fields, name)))
 	}
 	if marked {
 		fields = append(fields, mark)
@@ -115,7 +115,7 @@ func (d *DiscardedResponses) ApplyTo(fields []message.Field) []message.Field {
 }
 
 // restrict returns the directives in values, with the collected ones in place of public.
-func (d *DiscardedResponses) restrict(values []string) string {
+func (d *DiscardedResponses) restrictCacheControl(values []string) string {
 	directives := slices.Clone(d.directives)
 	for member := range strings.SplitSeq(strings.Join(values, ","), ",") {
 		if member = strings.TrimSpace(member); member != "" && !strings.EqualFold(member, "public") && !slices.Contains(d.directives, member) {

@@ -7,7 +7,7 @@ import (
 )
 
 // NoCache reports whether p must be revalidated before each use.
-func (p *Response) NoCache() bool { return p.has(flagNoCache) }
+func (p *Response) NoCache() bool { return p.hasFlag(flagNoCache) }
 
 // Lifetime returns the TTL that p was stored with, and a description of its source.
 func (p *Response) Lifetime(rt *route.Route) (time.Duration, string) {
@@ -15,7 +15,7 @@ func (p *Response) Lifetime(rt *route.Route) (time.Duration, string) {
 	lifetime, _ := received.lifetime(rt)
 	stored, source := time.Duration(p.freshUntil-p.ageZeroAt), received.lifetimeSource(rt)
 	switch {
-	case stored == 0 && p.has(flagHeuristic):
+	case stored == 0 && p.hasFlag(flagHeuristic):
 		source = "default: neither the origin nor the route sets a TTL"
 	case stored < lifetime-time.Second:
 		source = "a soft purge, or the configuration when it was stored"

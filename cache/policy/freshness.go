@@ -287,11 +287,11 @@ const (
 // Usable returns the Use for a request without directives (RFC 9111 4.2.4, RFC 5861 3).
 func (p *Response) Usable(now int64) Use {
 	switch {
-	case p.has(flagNoCache) || p.MayBePersonal():
+	case p.hasFlag(flagNoCache) || p.MayBePersonal():
 		return UseValidate
 	case now < p.StaleAt():
 		return UseFresh
-	case !p.has(flagNeverStale) && now < p.StaleAt()+p.staleWhileRevalidate:
+	case !p.hasFlag(flagNeverStale) && now < p.StaleAt()+p.staleWhileRevalidate:
 		return UseStale
 	}
 	return UseValidate
@@ -304,7 +304,7 @@ func (p *Response) usableFor(c directives, pragma bool, now int64) (u Use, fwd m
 	switch {
 	case p.rejectedByRequest(c, pragma, now), c.minFresh != directiveAbsent && left < c.minFresh:
 		return UseValidate, message.FwdRequest
-	case u == UseValidate && -left <= c.maxStale && p.allowsStale() && p.hasTTL() && !p.has(flagSMaxAge):
+	case u == UseValidate && -left <= c.maxStale && p.allowsStale() && p.hasTTL() && !p.hasFlag(flagSMaxAge):
 		return UseFresh, message.FwdRequest
 	case u == UseStale && c.maxAge != directiveAbsent && -left > c.maxStale:
 		return UseValidate, message.FwdRequest // only max-stale allows a stale response (RFC 9111 5.2.1.1)
@@ -325,7 +325,7 @@ func (p *Response) UsableOnError(now int64) bool {
 }
 
 func (p *Response) allowsStale() bool {
-	return !p.has(flagNoCache|flagNeverStale) && !p.MayBePersonal()
+	return !p.hasFlag(flagNoCache|flagNeverStale) && !p.MayBePersonal()
 }
 
 func firstOfList(s string) string {

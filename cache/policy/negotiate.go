@@ -18,14 +18,14 @@ func (p *Response) compressible(rt *route.Route, length int64, trailers bool) bo
 		return false
 	}
 	contentType, _ := p.field("content-type")
-	return p.status == 200 && !p.has(flagNoTransform) && rt.Compressible(contentType) &&
+	return p.status == 200 && !p.hasFlag(flagNoTransform) && rt.Compressible(contentType) &&
 		(length < 0 || length >= rt.CompressBytesMin && length <= compress.BodyMax)
 }
 
 // indexCodings precomputes the values that Negotiate reads.
 func (p *Response) indexCodings(fields []message.Field) {
 	p.storedCoding = compress.CodingOf(fields)
-	p.negotiable = (p.salt != "" || p.storedCoding != 0) && p.varyBy == nil && !p.sliced && p.status == 200 && !p.has(flagNoTransform)
+	p.negotiable = (p.salt != "" || p.storedCoding != 0) && p.varyBy == nil && !p.isManifest && p.status == 200 && !p.hasFlag(flagNoTransform)
 	if p.addVary = p.negotiable; !p.negotiable {
 		return
 	}

@@ -17,7 +17,7 @@ type rangeVerdict int
 
 const (
 	rangeNone rangeVerdict = iota // send the whole body
-	rangeOne
+	rangeSingle
 	rangeUnsatisfiable
 )
 
@@ -50,7 +50,7 @@ func parseRanges(value string, size int64) (spans []Span, v rangeVerdict) {
 		switch verdict {
 		case rangeNone:
 			return nil, rangeNone // one malformed range invalidates the header
-		case rangeOne:
+		case rangeSingle:
 			spans = append(spans, Span{off, n})
 			total += n
 		}
@@ -61,7 +61,7 @@ func parseRanges(value string, size int64) (spans []Span, v rangeVerdict) {
 	case len(spans) == 0:
 		return nil, rangeUnsatisfiable
 	}
-	return spans, rangeOne
+	return spans, rangeSingle
 }
 
 func countBackwardRanges(spans []Span) (n int) {
@@ -96,7 +96,7 @@ func parseSpec(spec string, size int64) (off, n int64, v rangeVerdict) {
 			return 0, 0, rangeUnsatisfiable
 		}
 		n = min(n, size)
-		return size - n, n, rangeOne
+		return size - n, n, rangeSingle
 	}
 	from, ok := parsePosition(first)
 	if !ok {
@@ -112,7 +112,7 @@ func parseSpec(spec string, size int64) (off, n int64, v rangeVerdict) {
 		return 0, 0, rangeUnsatisfiable
 	}
 	to = min(to, size-1)
-	return from, to - from + 1, rangeOne
+	return from, to - from + 1, rangeSingle
 }
 
 func cutBytesUnit(value string) (string, bool) {

@@ -19,11 +19,11 @@ import (
 // The fields that a hit reads come first, in three CPU cache lines that load in parallel.
 type Response struct {
 	// For a Vary marker: the headers that select a variant, and the number of variants stored.
-	varyBy   []string
-	variants uint16
-	flags    uint8
+	varyBy       []string
+	variantCount uint16
+	flags        uint8
 	// sliced is set for a manifest. slicedSize is then the size of the body.
-	sliced bool
+	isManifest bool
 	// negotiable is set if the body may be sent in another coding. addVary is set if Accept-Encoding
 	// must then be added to Vary. coded is the stored coding.
 	negotiable, addVary bool
@@ -37,9 +37,9 @@ type Response struct {
 
 	trailers []message.Field
 	// blocks caches the results of Block, each with a length prefix. Access is atomic.
-	blocks   [message.ProtoCount]unsafe.Pointer
-	encoders *[message.ProtoCount]message.Encoder // may be nil
-	fields   packedFields                         // end-to-end headers, sorted by their lower-case names
+	headerBlocks [message.ProtoCount]unsafe.Pointer
+	encoders     *[message.ProtoCount]message.Encoder // may be nil
+	fields       packedFields                         // end-to-end headers, sorted by their lower-case names
 	// Windows after freshUntil in which a stale response may be used (RFC 5861).
 	staleWhileRevalidate, staleIfError int64
 
@@ -63,7 +63,7 @@ const (
 	flagAnonymous                       // see Anonymous; earlier releases neither set nor read it
 )
 
-func (p *Response) has(flag uint8) bool { return p.flags&flag != 0 }
+func (p *Response) hasFlag(flag uint8) bool { return p.flags&flag != 0 }
 
 // Age returns the current age in whole seconds (RFC 9111 4.2.3).
 func (p *Response) Age(now int64) int64 { return max(0, now-p.ageZeroAt) / 1e9 }
@@ -142,7 +142,7 @@ func (p *Response) ETag() string { return p.etag }
 func (p *Response) Salt() string { return p.salt }
 
 // Sliced reports whether p is the manifest of a body that is stored in slices.
-func (p *Response) Sliced() bool { return p.sliced }
+func (p *Response) Sliced() bool { return p.isManifest }
 
 // Size returns the size of a sliced body.
 func (p *Response) Size() int64 { return p.slicedSize }
@@ -168,13 +168,13 @@ func (p *Received) FullResponse(rt *route.Route, pageStatus int, length int64, t
 // Manifest returns the stored form of a response whose body is stored in slices.
 func (p *Received) Manifest(rt *route.Route, size int64) *Response {
 	r := p.Response(rt)
-	r.sliced, r.slicedSize, r.salt = true, size, newSalt()
+	r.isManifest, r.slicedSize, r.salt = true, size, newSalt()
 	return r
 }
 
 // PartHeader returns the stored header for one of p's slices, or for a compressed copy of its body.
 func (p *Response) PartHeader() *Response {
-	if p.sliced {
+	if p.isManifest {
 		return &Response{status: http.StatusPartialContent, freshUntil: p.freshUntil}
 	}
 	return &Response{status: p.status, freshUntil: p.freshUntil}

@@ -27,7 +27,7 @@ func TestResponseRoundTrip(t *testing.T) {
 		"response": sampleResponse(),
 		"marker":   newVaryMarker([]string{"accept", "accept-language"}),
 		"empty":    {status: 404},
-		"sliced":   {status: 200, sliced: true, slicedSize: 1 << 40, salt: "12345678"},
+		"sliced":   {status: 200, isManifest: true, slicedSize: 1 << 40, salt: "12345678"},
 	} {
 		got, err := Decode(want.Encode())
 		if err != nil {
@@ -61,7 +61,7 @@ func TestDecodeRejectsCorruptHeader(t *testing.T) {
 func FuzzDecode(f *testing.F) {
 	f.Add(sampleResponse().Encode())
 	f.Add(newVaryMarker([]string{"accept"}).Encode())
-	f.Add((&Response{status: 200, sliced: true, slicedSize: 5, salt: "s"}).Encode())
+	f.Add((&Response{status: 200, isManifest: true, slicedSize: 5, salt: "s"}).Encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		p, err := Decode(b)
 		if err != nil {

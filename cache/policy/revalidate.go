@@ -95,7 +95,7 @@ func (p *Response) Updated(r *message.Request, update Received, marker *Response
 	// The age comes from the update, not from the stored response (RFC 9111 4.2.3).
 	update.Code, update.Fields = p.status, mergeHeaders(p, update.Fields)
 	update.readDirectives(rt)
-	if p.sliced {
+	if p.isManifest {
 		if length = -1; VersionOf(update.Fields) != p.Version() {
 			return nil // a weak ETag matched, but the slices may belong to another version
 		}
@@ -108,7 +108,7 @@ func (p *Response) Updated(r *message.Request, update Received, marker *Response
 		return nil
 	}
 	next := update.Response(rt)
-	next.trailers, next.sliced, next.slicedSize, next.salt = p.trailers, p.sliced, p.slicedSize, p.salt
+	next.trailers, next.isManifest, next.slicedSize, next.salt = p.trailers, p.isManifest, p.slicedSize, p.salt
 	next.precomputeFields()
 	return next
 }

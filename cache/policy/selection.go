@@ -18,7 +18,7 @@ type Selection struct {
 	coding               string // the coding that edge applies
 	compressOnTheFly     bool   // the coding is applied while the body is sent
 	// recoded is set if the bytes differ from the stored ones or, for a 304, may differ.
-	recoded bool
+	codingChanged bool
 	// clientETag is, for a 304, the strong ETag that the client sent.
 	clientETag string
 }
@@ -27,7 +27,7 @@ type Selection struct {
 func (c *Conditions) Select(method string, p *Response, size int64) Selection {
 	a := Selection{Status: c.evaluate(p), Length: size, Size: size}
 	if a.Status == 304 && c.mayRecode() {
-		a.recoded = true
+		a.codingChanged = true
 		a.clientETag, _ = matchETag(c.ifNoneMatch, p.etag, false)
 	}
 	switch {
@@ -36,7 +36,7 @@ func (c *Conditions) Select(method string, p *Response, size int64) Selection {
 	case a.Status == 200 && c.hasUsableRange(method) && size >= 0 && !c.MultipleRanges() && c.rangeApplies(p):
 		off, n, verdict := parseRange(c.Range, size)
 		switch verdict {
-		case rangeOne:
+		case rangeSingle:
 			a.Status, a.Offset, a.Length = 206, off, n
 		case rangeUnsatisfiable:
 			a.Status, a.Length = 416, 0
@@ -73,9 +73,9 @@ func SelectRanges(value, contentType string, size int64) Selection {
 	switch {
 	case verdict == rangeUnsatisfiable:
 		a.Status, a.Length = 416, 0
-	case verdict == rangeOne && len(spans) == 1:
+	case verdict == rangeSingle && len(spans) == 1:
 		a.Status, a.Offset, a.Length = 206, spans[0].Offset, spans[0].Length
-	case verdict == rangeOne:
+	case verdict == rangeSingle:
 		a.Status, a.Parts = 206, newMultipart(spans, contentType, size)
 		a.Length = a.Parts.length
 	}
@@ -95,12 +95,12 @@ func AppendHeader(fields []message.Field, r *message.Request, p *Response, a *Se
 		switch {
 		case a.Status == 304 && !sentWith304(f.Name, p):
 		case a.Parts != nil && f.Name == "content-type", f.Name == message.SurrogateControl:
-		case a.recoded && compress.DependsOnCoding(f.Name):
+		case a.codingChanged && compress.DependsOnCoding(f.Name):
 		default:
 			fields = append(fields, f)
 		}
 	}
-	if a.recoded && p.etag != "" {
+	if a.codingChanged && p.etag != "" {
 		fields = append(fields, message.Field{"etag", a.etag(r, p)})
 	}
 	if a.coding != "" {
@@ -154,7 +154,7 @@ func (a *Selection) ContentRange(r *message.Request) string {
 
 // SetCompressed replaces the selected body with a compressed copy of that length.
 func (a *Selection) SetCompressed(coding int, length int64) {
-	a.coding, a.Length, a.Size, a.recoded = route.Codings[coding], length, length, true
+	a.coding, a.Length, a.Size, a.codingChanged = route.Codings[coding], length, length, true
 }
 
 // SetStreamed replaces the selected body with its form compressed on the fly, of unknown length.
@@ -164,7 +164,7 @@ func (a *Selection) SetStreamed(coding int) {
 }
 
 // SetDecompressed replaces the selected body with its decompressed form, of unknown length.
-func (a *Selection) SetDecompressed() { a.Length, a.Size, a.recoded = -1, -1, true }
+func (a *Selection) SetDecompressed() { a.Length, a.Size, a.codingChanged = -1, -1, true }
 
 // IsAsStored reports whether the selection is all of p, unchanged.
-func (a *Selection) IsAsStored(p *Response) bool { return a.Status == p.status && !a.recoded }
+func (a *Selection) IsAsStored(p *Response) bool { return a.Status == p.status && !a.codingChanged }

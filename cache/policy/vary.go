@@ -41,7 +41,7 @@ func VaryNames(fields []message.Field) (names []string, ok bool) {
 // newVaryMarker returns a Vary marker. Its salt is part of the secondary keys, so removing the marker
 // makes all its variants permanently unreachable.
 func newVaryMarker(names []string) *Response {
-	return &Response{varyBy: names, salt: newSalt(), variants: 1}
+	return &Response{varyBy: names, salt: newSalt(), variantCount: 1}
 }
 
 // mergeNames returns the union of two sorted lists.
@@ -75,12 +75,12 @@ func containsAll(all, some []string) bool {
 func (p *Response) VaryBy() []string { return p.varyBy }
 
 // Variants returns how many variants have been stored under a marker.
-func (p *Response) Variants() int { return int(p.variants) }
+func (p *Response) Variants() int { return int(p.variantCount) }
 
 // Covers reports whether p, which may be nil, is a marker that selects by all of names.
 func (p *Response) Covers(names []string) bool { return p != nil && containsAll(p.varyBy, names) }
 
 // WithVariant returns the marker with one more variant counted.
 func (p *Response) WithVariant() *Response {
-	return &Response{varyBy: p.varyBy, salt: p.salt, variants: p.variants + 1}
+	return &Response{varyBy: p.varyBy, salt: p.salt, variantCount: p.variantCount + 1}
 }

@@ -32,8 +32,8 @@ type counters struct {
 }
 
 type counter struct {
-	memory, disk                atomic.Int64
-	estimate                    atomic.Int64 // replaces disk until sweepCounted is set
+	memoryMatches, diskMatches  atomic.Int64
+	diskEstimate                atomic.Int64 // replaces disk until sweepCounted is set
 	memoryCounted, sweepCounted atomic.Bool
 }
 
@@ -62,14 +62,16 @@ func (t *counters) each(over, upTo uint64, do func(*counter)) {
 }
 
 // reset clears the disk counts that an interrupted sweep may have left.
-func (t *counters) reset(over, upTo uint64) { t.each(over, upTo, func(n *counter) { n.disk.Store(0) }) }
+func (t *counters) reset(over, upTo uint64) {
+	t.each(over, upTo, func(n *counter) { n.diskMatches.Store(0) })
+}
 
 // finishMemoryCounts marks the memory counts up to an order as complete. It estimates each disk count
 // from the number of objects in memory (objects) and the number only on disk (more).
 func (t *counters) finishMemoryCounts(upTo uint64, objects, more int64) {
 	t.each(0, upTo, func(n *counter) {
 		if !n.memoryCounted.Load() {
-			n.estimate.Store(extrapolate(n.memory.Load(), objects, more))
+			n.diskEstimate.Store(extrapolate(n.memoryMatches.Load(), objects, more))
 			n.memoryCounted.Store(true)
 		}
 	})
@@ -102,15 +104,15 @@ func (t *counters) add(order uint64, inMemory bool) {
 	switch c, _ := n.(*counter); {
 	case !ok || c.sweepCounted.Load():
 	case inMemory:
-		c.memory.Add(1)
+		c.memoryMatches.Add(1)
 	default:
-		c.disk.Add(1)
+		c.diskMatches.Add(1)
 	}
 }
 
 // purgeCount returns the match count of an order, if it is still tracked.
 func (g *generations) purgeCount(order uint64) (Count, bool) {
-	n, ok := g.counters.byOrder.Load(order)
+	n, ok := g.matchCounters.byOrder.Load(order)
 	if !ok {
 		return Count{}, false
 	}
@@ -118,9 +120,9 @@ func (g *generations) purgeCount(order uint64) (Count, bool) {
 	// Load the flags first: they are set after the counts are final.
 	count := Count{Counted: c.sweepCounted.Load()}
 	count.MemoryCounted = c.memoryCounted.Load() || count.Counted
-	count.Memory, count.Disk = c.memory.Load(), c.disk.Load()
+	count.Memory, count.Disk = c.memoryMatches.Load(), c.diskMatches.Load()
 	if !count.Counted {
-		count.Disk = max(count.Disk, c.estimate.Load())
+		count.Disk = max(count.Disk, c.diskEstimate.Load())
 	}
 	return count, true
 }
@@ -179,7 +181,7 @@ func (t *Table) countMemory(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	g.counters.finishMemoryCounts(upTo, objects, t.estimateDiskOnlyObjects(objects))
+	g.matchCounters.finishMemoryCounts(upTo, objects, t.estimateDiskOnlyObjects(objects))
 	return nil
 }
 

@@ -15,7 +15,7 @@ func (t *Table) Fence() (order uint64) {
 
 // Unfence lifts the fence.
 func (t *Table) Unfence() {
-	t.purges.fence.Store(0)
+	t.purges.fenceOrder.Store(0)
 	t.stats.Fenced.Store(0)
 }
 
@@ -24,7 +24,7 @@ func (g *generations) raiseFence() uint64 {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	order := g.order.Load() + 1
-	g.fence.Store(order)
+	g.fenceOrder.Store(order)
 	g.order.Store(order)
 	return order
 }

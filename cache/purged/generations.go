@@ -31,7 +31,7 @@ const (
 type generations struct {
 	// The fields that hits read fit in one or two CPU cache lines.
 	order         atomic.Uint64 // the order of the last purge, invalidation or fence
-	fence         atomic.Uint64 // objects fetched before this order are hidden; 0 if none
+	fenceOrder    atomic.Uint64 // objects fetched before this order are hidden; 0 if none
 	invalidations invalidations
 
 	lastPassOrder      atomic.Uint64 // the order at which the last complete sweep began
@@ -40,12 +40,12 @@ type generations struct {
 	purgeAllGeneration generation    // purges of Everything
 	newestOrder        atomic.Uint64 // the highest order in table
 
-	mu         sync.Mutex // serializes writers
-	counters   counters
-	backlog    backlog
-	spaceFreed chan struct{} // closed and replaced when entries are removed
-	wakeSweep  chan struct{} // wakes the sweep
-	stats      *Stats
+	mu            sync.Mutex // serializes writers
+	matchCounters counters
+	backlog       backlog
+	spaceFreed    chan struct{} // closed and replaced when entries are removed
+	wakeSweep     chan struct{} // wakes the sweep
+	stats         *Stats
 }
 
 // A generation holds the latest purges of one name. Writers store staleAt, the orders, then key;
@@ -71,9 +71,9 @@ func (g *generation) newestOrder() uint64 { return max(g.hardOrder.Load(), g.sof
 
 // generationTable is a hash table with linear probing, at most half full. filter contains all its names.
 type generationTable struct {
-	filter nameFilter
-	slots  []generation
-	used   int // guarded by generations.mu
+	filter    nameFilter
+	slots     []generation
+	usedSlots int // guarded by generations.mu
 }
 
 func newGenerationTable(entries int) *generationTable {
@@ -125,7 +125,7 @@ func (t *generationTable) find(hash uint64) *generation {
 // allocSlot returns a free slot for a new hash. The caller fills it, then sets key.
 func (t *generationTable) allocSlot(hash uint64) *generation {
 	t.filter.add(hash)
-	t.used++
+	t.usedSlots++
 	for i := hash; ; i++ {
 		if g := &t.slots[i&uint64(len(t.slots)-1)]; g.key.Load() == 0 {
 			return g
@@ -136,7 +136,7 @@ func (t *generationTable) allocSlot(hash uint64) *generation {
 func (g *generations) init(stats *Stats) {
 	g.stats = stats
 	g.table.Store(newGenerationTable(0))
-	g.invalidations.names.Store(newGenerationTable(0))
+	g.invalidations.mainTable.Store(newGenerationTable(0))
 	g.spaceFreed, g.wakeSweep = make(chan struct{}), make(chan struct{}, 1)
 }
 
@@ -151,7 +151,7 @@ func (g *generations) apply(hashed []hashedName) (uint64, error) {
 	deadline := time.Now().Add(fullTableWait)
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for !g.fits(len(hashed)) {
+	for !g.hasCapacityFor(len(hashed)) {
 		g.stats.PurgesFull.Add(1)
 		spaceFreed := g.spaceFreed
 		g.mu.Unlock()
@@ -163,7 +163,7 @@ func (g *generations) apply(hashed []hashedName) (uint64, error) {
 		}
 		timer.Stop()
 		g.mu.Lock()
-		if !g.fits(len(hashed)) && !time.Now().Before(deadline) {
+		if !g.hasCapacityFor(len(hashed)) && !time.Now().Before(deadline) {
 			return 0, ErrFull
 		}
 	}
@@ -182,8 +182,8 @@ func signal(c chan struct{}) {
 }
 
 // fits reports whether the table can take n more entries. The caller holds mu.
-func (g *generations) fits(n int) bool {
-	used := g.table.Load().used
+func (g *generations) hasCapacityFor(n int) bool {
+	used := g.table.Load().usedSlots
 	return used+n <= generationsMax || used == 0
 }
 
@@ -198,9 +198,9 @@ func (g *generations) replay(order uint64, hashed []hashedName) {
 
 // write records the hashed names under an order. The caller holds mu.
 func (g *generations) write(order uint64, hashed []hashedName) {
-	g.counters.create(order)
+	g.matchCounters.create(order)
 	t := g.table.Load()
-	if 2*(t.used+len(hashed)) > len(t.slots) {
+	if 2*(t.usedSlots+len(hashed)) > len(t.slots) {
 		t = g.rebuild(len(hashed))
 	}
 	for i := range hashed {
@@ -219,7 +219,7 @@ func (g *generations) write(order uint64, hashed []hashedName) {
 		}
 		g.newestOrder.Store(max(g.newestOrder.Load(), order))
 	}
-	g.stats.PurgeEntries.Store(int64(t.used))
+	g.stats.PurgeEntries.Store(int64(t.usedSlots))
 }
 
 // rebuild copies the unswept entries to a new table with capacity for more entries. The caller holds
@@ -227,7 +227,7 @@ func (g *generations) write(order uint64, hashed []hashedName) {
 func (g *generations) rebuild(more int) *generationTable {
 	t := g.table.Load().copyUnswept(g.sweptOrder.Load(), more)
 	g.table.Store(t)
-	g.stats.PurgeEntries.Store(int64(t.used))
+	g.stats.PurgeEntries.Store(int64(t.usedSlots))
 	return t
 }
 
@@ -276,7 +276,7 @@ func (m *match) add(g *generation, above uint64) {
 
 // match returns the purges after an order that match meta.
 func (g *generations) match(meta *store.Meta, above uint64) (m match) {
-	m.fenced = meta.Order < g.fence.Load()
+	m.fenced = meta.Order < g.fenceOrder.Load()
 	if g.purgeAllGeneration.newestOrder() > above {
 		m.add(&g.purgeAllGeneration, above)
 	}
@@ -337,7 +337,7 @@ func (g *generations) finishCheck(m PendingCheck, p *policy.Response, seen *atom
 	}
 	if m.hardOrder != 0 {
 		if seen.Swap(hardPurged) != hardPurged && inMemory && p.IsResponse() {
-			g.counters.add(m.hardOrder, true)
+			g.matchCounters.add(m.hardOrder, true)
 		}
 		g.stats.PurgedFound.Add(1)
 		return false
@@ -349,7 +349,7 @@ func (g *generations) finishCheck(m PendingCheck, p *policy.Response, seen *atom
 	for checked < order {
 		if seen.CompareAndSwap(checked, order) {
 			if becomesStale && inMemory && p.IsResponse() {
-				g.counters.add(m.softOrder, true)
+				g.matchCounters.add(m.softOrder, true)
 			}
 			return true
 		}

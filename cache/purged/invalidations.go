@@ -20,9 +20,9 @@ const (
 // invalidations holds the unswept invalidations. Readers are lock-free; writers hold generations.mu.
 type invalidations struct {
 	newestOrder atomic.Uint64 // the order of the latest invalidation
-	names       atomic.Pointer[generationTable]
+	mainTable   atomic.Pointer[generationTable]
 	overflow    atomic.Pointer[overflowTable] // nil until it is needed
-	entries     atomic.Int64                  // number of entries in names
+	entryCount  atomic.Int64                  // number of entries in names
 
 	journal   *Journal    // may be nil
 	journalOK atomic.Bool // there is a journal, and its last write succeeded
@@ -42,7 +42,7 @@ type overflowTable [overflowSlots]struct {
 // match returns the latest invalidation of meta after an order, or 0.
 func (v *invalidations) match(meta *store.Meta, above uint64) uint64 {
 	var m match
-	names := v.names.Load()
+	names := v.mainTable.Load()
 	m.addName(names, meta.URL, above)
 	for _, hash := range meta.Groups {
 		m.addName(names, hash, above)
@@ -79,21 +79,21 @@ func (v *invalidations) record(e invalidation, swept uint64) (collided bool) {
 
 // recordInMainTable records an invalidation in the main table. It reports false if that table is full.
 func (v *invalidations) recordInMainTable(e invalidation, swept uint64) bool {
-	t, hash := v.names.Load(), max(e.hash, 1)
+	t, hash := v.mainTable.Load(), max(e.hash, 1)
 	if at := t.find(hash); at != nil {
 		at.hardOrder.Store(max(at.hardOrder.Load(), e.order))
 		return true
 	}
-	if t.used >= generationsMax {
+	if t.usedSlots >= generationsMax {
 		return false
 	}
-	if 2*(t.used+1) > len(t.slots) {
+	if 2*(t.usedSlots+1) > len(t.slots) {
 		t = v.rebuild(swept, 1)
 	}
 	at := t.allocSlot(hash)
 	at.hardOrder.Store(e.order)
 	at.key.Store(hash)
-	v.entries.Store(int64(t.used))
+	v.entryCount.Store(int64(t.usedSlots))
 	return true
 }
 
@@ -119,15 +119,15 @@ func (v *invalidations) recordInOverflow(e invalidation, swept uint64) (collided
 
 // rebuild drops the swept names, and reserves capacity for more entries.
 func (v *invalidations) rebuild(swept uint64, more int) *generationTable {
-	t := v.names.Load().copyUnswept(swept, more)
-	v.names.Store(t)
-	v.entries.Store(int64(t.used))
+	t := v.mainTable.Load().copyUnswept(swept, more)
+	v.mainTable.Store(t)
+	v.entryCount.Store(int64(t.usedSlots))
 	return t
 }
 
 // listUnswept lists the invalidations after an order.
 func (v *invalidations) listUnswept(swept uint64) (all []invalidation) {
-	names := v.names.Load()
+	names := v.mainTable.Load()
 	for i := range names.slots {
 		if at := &names.slots[i]; at.hardOrder.Load() > swept {
 			all = append(all, invalidation{hash: at.key.Load(), order: at.hardOrder.Load()})

@@ -34,27 +34,27 @@ const (
 
 // A Journal saves a Table's invalidations in a file.
 type Journal struct {
-	path string
-	g    *generations
-	log  *slog.Logger
-	wake chan struct{}
+	path        string
+	generations *generations
+	log         *slog.Logger
+	wake        chan struct{}
 
 	// Guarded by generations.mu.
-	pending           []invalidation
-	pendingIncomplete bool // pending is incomplete
+	pendingInvalidations []invalidation
+	pendingIncomplete    bool // pending is incomplete
 
-	unreadable bool
-	sweptOrder uint64 // the order up to which the file omits invalidations
-	records    int64  // number of records in the file
-	appendable bool   // this process has written the file completely
-	closed     bool
+	unreadable  bool
+	sweptOrder  uint64 // the order up to which the file omits invalidations
+	recordCount int64  // number of records in the file
+	canAppend   bool   // this process has written the file completely
+	closed      bool
 }
 
 // OpenJournal reapplies the invalidations in a file, which need not exist. If it is unreadable,
 // everything stored is invalidated. Call it after SetBootNumber and before serving.
 func (t *Table) OpenJournal(path string) *Journal {
 	g := &t.purges
-	j := &Journal{path: path, g: g, log: t.log, wake: make(chan struct{}, 1)}
+	j := &Journal{path: path, generations: g, log: t.log, wake: make(chan struct{}, 1)}
 	saved, err := readJournal(path)
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -79,7 +79,7 @@ func (t *Table) OpenJournal(path string) *Journal {
 			g.invalidations.record(e, 0)
 		}
 	}
-	j.records = int64(len(saved))
+	j.recordCount = int64(len(saved))
 	g.invalidations.journal = j
 	g.invalidations.journalOK.Store(true)
 	return j
@@ -122,8 +122,8 @@ func appendRecords(b []byte, all []invalidation) []byte {
 
 // add queues an invalidation. The caller holds generations.mu.
 func (j *Journal) add(e invalidation) {
-	if len(j.pending) < journalExcessRecordsMax {
-		j.pending = append(j.pending, e)
+	if len(j.pendingInvalidations) < journalExcessRecordsMax {
+		j.pendingInvalidations = append(j.pendingInvalidations, e)
 	} else {
 		j.pendingIncomplete = true
 	}
@@ -163,26 +163,26 @@ func (j *Journal) Close() {
 // save makes the invalidations so far durable, and reports whether it succeeded. It rewrites the file
 // after a sweep, or if the file exceeds twice the unswept records by more than slack.
 func (j *Journal) save(slack int64) bool {
-	g := j.g
+	g := j.generations
 	g.mu.Lock()
-	all := j.pending
-	rewrite := j.pendingIncomplete || g.sweptOrder.Load() > j.sweptOrder || len(all) > 0 && !j.appendable || j.records > 2*g.invalidations.entries.Load()+slack
+	all := j.pendingInvalidations
+	rewrite := j.pendingIncomplete || g.sweptOrder.Load() > j.sweptOrder || len(all) > 0 && !j.canAppend || j.recordCount > 2*g.invalidations.entryCount.Load()+slack
 	if rewrite {
 		j.sweptOrder = max(j.sweptOrder, g.sweptOrder.Load())
 		all = g.invalidations.listUnswept(g.sweptOrder.Load())
 	}
-	j.pending, j.pendingIncomplete = nil, false
+	j.pendingInvalidations, j.pendingIncomplete = nil, false
 	g.mu.Unlock()
 
 	var err error
 	if rewrite {
 		head := appendRecords([]byte(journalMagic), []invalidation{{hash: j.sweptOrder}})
 		err = durable.WriteFile(j.path, appendRecords(head, all), 0o600)
-		j.records, j.appendable = 0, true
+		j.recordCount, j.canAppend = 0, true
 	} else if len(all) > 0 {
 		err = appendSynced(j.path, appendRecords(nil, all))
 	}
-	j.records += int64(len(all))
+	j.recordCount += int64(len(all))
 	if worked := g.invalidations.journalOK.Swap(err == nil); err != nil {
 		g.mu.Lock()
 		j.pendingIncomplete = true

@@ -46,7 +46,7 @@ func (b *backlog) add(order uint64, all []Purge) {
 // loadFactor returns how full the fullest of the two tables and the log is, from 0 to about 1.
 func (g *generations) loadFactor() float64 {
 	return max(float64(g.stats.PurgeEntries.Load())/generationsMax, float64(g.backlog.logBytes.Load())/logBytesMax,
-		float64(g.invalidations.entries.Load())/generationsMax)
+		float64(g.invalidations.entryCount.Load())/generationsMax)
 }
 
 func (g *generations) underPressure() bool { return g.loadFactor() > highLoad }
@@ -75,9 +75,9 @@ type schedule struct {
 }
 
 type sweepResult struct {
-	pause     time.Duration
-	err       error
-	abandoned bool
+	pauseBeforeNext time.Duration
+	err             error
+	canceled        bool
 }
 
 // Run sweeps until ctx ends. While a full pass is deferred or in progress, it sweeps memory separately.
@@ -125,7 +125,7 @@ func (t *Table) Run(ctx context.Context) error {
 func (t *Table) endFullPass(s *schedule, r sweepResult) {
 	s.fullPassRunning = false
 	switch {
-	case r.abandoned:
+	case r.canceled:
 		signal(t.purges.wakeSweep)
 		return
 	case r.err == nil:
@@ -136,7 +136,7 @@ func (t *Table) endFullPass(s *schedule, r sweepResult) {
 			t.log.Warn("purge: the sweep failed and will be retried", "err", r.err)
 		}
 	}
-	s.lastPassFailed, s.nextFullPass = r.err != nil, time.Now().Add(r.pause)
+	s.lastPassFailed, s.nextFullPass = r.err != nil, time.Now().Add(r.pauseBeforeNext)
 }
 
 // shouldStartFullPass reports whether to sweep both tiers now, and updates s.

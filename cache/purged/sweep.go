@@ -30,7 +30,7 @@ func (t *Table) Sweep(ctx context.Context, hurry func() bool) (pause time.Durati
 	var memory time.Duration
 	logBytes := g.backlog.logBytes.Load()
 	order := g.order.Load()
-	g.counters.reset(g.lastPassOrder.Load(), order)
+	g.matchCounters.reset(g.lastPassOrder.Load(), order)
 	objects := int64(0)
 	inMemory := func(s store.Stored) *store.Meta {
 		objects++
@@ -42,13 +42,13 @@ func (t *Table) Sweep(ctx context.Context, hurry func() bool) (pause time.Durati
 			t.stats.Swept.Add(1)
 		}
 		if newest := max(m.hardOrder, m.softOrder); kept != meta && isResponse(meta) {
-			g.counters.add(newest, false)
+			g.matchCounters.add(newest, false)
 		}
 		return kept
 	}
 	passed := g.lastPassOrder.Load()
 	memoryDone := func() {
-		g.counters.finishMemoryCounts(order, objects, t.estimateDiskOnlyObjects(objects))
+		g.matchCounters.finishMemoryCounts(order, objects, t.estimateDiskOnlyObjects(objects))
 		memory = time.Since(began)
 	}
 	err = t.store.Sweep(ctx, store.Sweep{Memory: inMemory, Disk: onDisk, Order: order, Hurry: hurry, MemoryDone: memoryDone})
@@ -57,7 +57,7 @@ func (t *Table) Sweep(ctx context.Context, hurry func() bool) (pause time.Durati
 		return pause, err
 	}
 	t.stats.Sweeps.Add(1)
-	g.counters.finishCounts(passed, order)
+	g.matchCounters.finishCounts(passed, order)
 	g.backlog.logBytes.Add(-logBytes)
 	g.lastPassOrder.Store(order)
 	t.dropSweptPurges()
@@ -73,7 +73,7 @@ func (t *Table) sweepMemory(ctx context.Context) {
 		return t.checkInMemory(s)
 	}
 	if t.store.Sweep(ctx, store.Sweep{Memory: inMemory}) == nil { // it fails only if ctx ends
-		t.purges.counters.finishMemoryCounts(order, objects, t.estimateDiskOnlyObjects(objects))
+		t.purges.matchCounters.finishMemoryCounts(order, objects, t.estimateDiskOnlyObjects(objects))
 	}
 }
 

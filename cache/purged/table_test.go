@@ -74,7 +74,7 @@ func TestGenerationsMatchAMap(t *testing.T) {
 			t.Fatalf("seed %d: %x above %d: %+v, want %+v", seed, hash, above, got, expected)
 		}
 	}
-	if n := g.table.Load().used; n > len(want) {
+	if n := g.table.Load().usedSlots; n > len(want) {
 		t.Errorf("%d entries for %d hashes", n, len(want))
 	}
 }

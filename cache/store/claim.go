@@ -11,13 +11,13 @@ import (
 
 // directoryClaim ties a directory to a purge log. It is stored in the format file.
 type directoryClaim struct {
-	present     bool
+	hasClaim    bool
 	incarnation [16]byte // identifies the purge log
 	boot        uint64   // the last boot that used the directory
 }
 
 func (c directoryClaim) encode(b []byte) []byte {
-	if !c.present {
+	if !c.hasClaim {
 		return b
 	}
 	return fmt.Appendf(b, "purges %x\nboot %d\n", c.incarnation, c.boot)
@@ -64,7 +64,7 @@ func (t *Tiered) Claim(incarnation [16]byte, boot, lastSweptBoot, swept uint64) 
 // checkClaim returns the reason why the directory may hold purged objects, or nil.
 func (v *volume) checkClaim(c directoryClaim, lastSweptBoot, swept uint64) error {
 	switch was := v.format; {
-	case !was.present:
+	case !was.hasClaim:
 		return errFormat
 	case was.incarnation != c.incarnation:
 		return errors.New("it belongs to another purge log")

@@ -11,7 +11,7 @@ import (
 // to two times the capacity of a filter.
 type seenFilter struct {
 	keyCapacity int64 // capacity of each filter
-	rows        uint64
+	blockCount  uint64
 
 	current, previous atomic.Pointer[[]uint64]
 	keysAdded         atomic.Int64
@@ -19,16 +19,16 @@ type seenFilter struct {
 }
 
 const (
-	filterBits   = 10
-	filterProbes = 6
-	rowWords     = 8 // a row is one cache line and holds all bits of a key
+	filterBitsPerKey = 10
+	filterProbes     = 6
+	filterBlockWords = 8 // a row is one cache line and holds all bits of a key
 )
 
 func newSeenFilter(keys int64) *seenFilter {
-	rows := (keys*filterBits + rowWords*64 - 1) / (rowWords * 64)
-	f := &seenFilter{keyCapacity: keys, rows: uint64(rows)}
+	blockCount := (keys*filterBitsPerKey + filterBlockWords*64 - 1) / (filterBlockWords * 64)
+	f := &seenFilter{keyCapacity: keys, blockCount: uint64(blockCount)}
 	for _, p := range []*atomic.Pointer[[]uint64]{&f.current, &f.previous} {
-		words := make([]uint64, rows*rowWords)
+		words := make([]uint64, blockCount*filterBlockWords)
 		p.Store(&words)
 	}
 	return f
@@ -36,12 +36,12 @@ func newSeenFilter(keys int64) *seenFilter {
 
 // testAndAdd adds the key and reports whether it was seen before.
 func (f *seenFilter) testAndAdd(h Hash) bool {
-	row := (h.Lo >> 32 * f.rows) >> 32 * rowWords
+	blockStart := (h.Lo >> 32 * f.blockCount) >> 32 * filterBlockWords
 	current, previous := *f.current.Load(), *f.previous.Load()
 	inCurrent, inPrevious := true, true
 	bits := h.Hi
 	for range filterProbes {
-		word, bit := row+bits&7, uint64(1)<<(bits>>3&63)
+		word, bit := blockStart+bits&7, uint64(1)<<(bits>>3&63)
 		inPrevious = inPrevious && atomic.LoadUint64(&previous[word])&bit != 0
 		if atomic.LoadUint64(&current[word])&bit == 0 {
 			inCurrent = false
@@ -72,7 +72,7 @@ func (f *seenFilter) rotate() {
 	f.current.Store(fresh)
 }
 
-func (f *seenFilter) bytes() int64 { return int64(f.rows) * rowWords * 8 * 2 }
+func (f *seenFilter) bytes() int64 { return int64(f.blockCount) * filterBlockWords * 8 * 2 }
 
 // writeRateLimiter is a token bucket that may be overdrawn. Objects that were accepted are written
 // completely, and no new ones are accepted until the debt is paid.

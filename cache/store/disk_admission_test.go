@@ -48,7 +48,7 @@ func TestDiskWriteRate(t *testing.T) {
 	r := startDisk(t, config, smallTuning(osFS{}))
 	defer r.stop(t)
 	mustPut(t, r.Disk, keyOf(r.Disk, 1), 1<<32, 300_000)
-	waitUntil(t, "it is written", r.idle)
+	waitUntil(t, "it is written", r.allWritten)
 	if r.Admits(keyOf(r.Disk, 2), testMeta(1, 100)) {
 		t.Error("admitted though the write budget is overdrawn")
 	}

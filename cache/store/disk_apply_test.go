@@ -36,7 +36,7 @@ func TestDiskApply(t *testing.T) {
 	fillDisk(t, r.Disk, n, n+1, size)
 	waitUntil(t, "the budget holds", func() bool {
 		s := r.Stats().Directories[0]
-		return s.BytesMax == 64<<20 && s.BytesUsed <= s.BytesMax && r.ready() && r.idle()
+		return s.BytesMax == 64<<20 && s.BytesUsed <= s.BytesMax && r.allWritable() && r.allWritten()
 	})
 	if used := segmentFileBytes(t, dir); used > 64<<20 {
 		t.Errorf("%d MiB in segment files", used>>20)

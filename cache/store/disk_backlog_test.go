@@ -116,7 +116,7 @@ func TestFillGivesUpOnStalledWriter(t *testing.T) {
 			t.Errorf("%d drops, want 2", n)
 		}
 		close(resume)
-		waitUntil(t, "the backlog is written", r.idle)
+		waitUntil(t, "the backlog is written", r.allWritten)
 		if err := r.put(keyOf(r.Disk, 2), 1<<32, len(body)); err != nil {
 			t.Errorf("after the stall: %v", err)
 		}

@@ -55,7 +55,7 @@ func BenchmarkSeenFilter(b *testing.B) {
 func benchDisk(b *testing.B, n, size int) *runningStore {
 	r := startDisk(b, configsOf(4<<30, b.TempDir()), defaultTuning)
 	fillDisk(b, r.Disk, 0, n, size)
-	waitUntil(b, "all is written", r.idle)
+	waitUntil(b, "all is written", r.allWritten)
 	return r
 }
 

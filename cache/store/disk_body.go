@@ -37,8 +37,8 @@ type bodyPiece struct {
 	fillID      uint64
 	sliceNumber int
 
-	mu   sync.Mutex // guards sums until they are loaded
-	sums []uint32
+	mu        sync.Mutex // guards sums until they are loaded
+	checksums []uint32
 }
 
 var (
@@ -165,8 +165,8 @@ func (v *volume) pieceChecksums(pc *bodyPiece, length int64) ([]uint32, error) {
 	}
 	pc.mu.Lock()
 	defer pc.mu.Unlock()
-	if pc.sums != nil {
-		return pc.sums, nil
+	if pc.checksums != nil {
+		return pc.checksums, nil
 	}
 	head := headExtent(pc.seg, pc.indexWord)
 	head.kernelReadAhead = length == sliceMax
@@ -184,8 +184,8 @@ func (v *volume) pieceChecksums(pc *bodyPiece, length int64) ([]uint32, error) {
 		return nil, errChecksum
 	}
 	v.index.touch(pc.fingerprint)
-	pc.sums = h.sums
-	return pc.sums, nil
+	pc.checksums = h.checksums
+	return pc.checksums, nil
 }
 
 // sendTo sends verified bytes with sendfile.
@@ -218,7 +218,7 @@ func (v *volume) sendPiece(out syscall.RawConn, pc *bodyPiece, length, off, n in
 	if err != nil {
 		return 0, err
 	}
-	defer v.limitFiles()
+	defer v.wakeIfTooManyOpenFiles()
 	in, err := f.SyscallConn()
 	if err != nil {
 		return 0, fmt.Errorf("disk: send: %w", err)
@@ -266,11 +266,11 @@ func (v *volume) openForSendfile(seg *segment) (file, error) {
 // never while waiting for the client.
 func (v *volume) sendOnce(dst, src int, pc *bodyPiece, length, off, n int64) (int, error) {
 	e := pc.extent(length, off, n)
-	if !e.cached() || !e.seg.verifiedRanges.has(e.off, e.off+n) {
+	if !e.inPageCache() || !e.seg.verifiedRanges.has(e.off, e.off+n) {
 		if err := v.verify(pc, length, off, n); err != nil {
 			return 0, err
 		}
-		if !e.cached() {
+		if !e.inPageCache() {
 			return 0, errors.ErrUnsupported
 		}
 	}

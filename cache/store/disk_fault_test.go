@@ -18,7 +18,7 @@ func TestDiskAbandonsUnwritableSegment(t *testing.T) {
 	defer func() { r.stop(t) }()
 	mustPut(t, r.Disk, keyOf(r.Disk, 1), 1<<32, 1000)
 	mustPut(t, r.Disk, keyOf(r.Disk, 2), 2<<32, 1000)
-	waitUntil(t, "all is written", r.idle)
+	waitUntil(t, "all is written", r.allWritten)
 	// Delay the write errors until a reader holds the object.
 	read := make(chan struct{})
 	begin := sync.OnceFunc(func() { close(read) })
@@ -47,9 +47,9 @@ func TestDiskAbandonsUnwritableSegment(t *testing.T) {
 	}
 	held.Close()
 	fs.inject(nil)
-	waitUntil(t, "the directory is in use", func() bool { return r.ready() && r.idle() })
+	waitUntil(t, "the directory is in use", func() bool { return r.allWritable() && r.allWritten() })
 	mustPut(t, r.Disk, keyOf(r.Disk, 3), 3<<32, 1000)
-	waitUntil(t, "all is written", r.idle)
+	waitUntil(t, "all is written", r.allWritten)
 	fs.kill()
 	r.stopWithoutClose()
 
@@ -68,7 +68,7 @@ func TestDiskStaleDirectory(t *testing.T) {
 	r := startDisk(t, configsOf(64<<20, dirs...), smallTuning(fs))
 	const n = 20
 	fillDisk(t, r.Disk, 0, n, 1000)
-	waitUntil(t, "all is written", r.idle)
+	waitUntil(t, "all is written", r.allWritten)
 	for _, bad := range dirs { // fail each in turn, so that both lookup orders are tested
 		fs.inject(failOps(syscall.EROFS, bad, "write", "create"))
 		mustPut(t, r.Disk, keyOf(r.Disk, 1000), 1001<<32, 1000)
@@ -105,7 +105,7 @@ func TestDiskStaleDirectory(t *testing.T) {
 		for i := range n {
 			mustPut(t, r.Disk, keyOf(r.Disk, i), uint64(i+1)<<32, 1000)
 		}
-		waitUntil(t, "all is written", r.idle)
+		waitUntil(t, "all is written", r.allWritten)
 	}
 	r.stop(t)
 }
@@ -119,7 +119,7 @@ func TestDiskFailingDirectory(t *testing.T) {
 			r := startDisk(t, configsOf(64<<20, bad, t.TempDir()), smallTuning(fs))
 			defer r.stop(t)
 			fillDisk(t, r.Disk, 0, 100, 2000)
-			waitUntil(t, "all is written", r.idle)
+			waitUntil(t, "all is written", r.allWritten)
 			fs.inject(failOps(fault, bad, "write", "create"))
 			waitUntil(t, "the directory is out of use", func() bool {
 				_ = r.put(keyOf(r.Disk, 1), 2<<32, 2000)
@@ -139,7 +139,7 @@ func TestDiskFailingDirectory(t *testing.T) {
 				wantTag(t, r.Disk, keyOf(r.Disk, i), uint64(i+1)<<32)
 			}
 			fs.inject(nil)
-			waitUntil(t, "the directory is in use", r.ready)
+			waitUntil(t, "the directory is in use", r.allWritable)
 			// An object that was replaced while its directory was out of use does not reappear when the
 			// newer one is evicted.
 			if r.volumes[1].index.remove(fingerprintOf(keyOf(r.Disk, 1).Hash)) != 0 {
@@ -162,7 +162,7 @@ func TestDiskPausesFailingReads(t *testing.T) {
 	r := startDisk(t, configsOf(64<<20, t.TempDir()), smallTuning(fs))
 	defer r.stop(t)
 	fillDisk(t, r.Disk, 0, 20, 2000)
-	waitUntil(t, "all is written", r.idle)
+	waitUntil(t, "all is written", r.allWritten)
 	var reads atomic.Int64
 	fs.inject(func(op, path string) error {
 		if op == "read" {

@@ -52,7 +52,7 @@ func decodeFormat(b []byte) (formatFile, error) {
 	_, mark, marked := strings.Cut(text, "\npurges ")
 	_, _ = fmt.Sscanf(mark, "%x\nboot %d\n", &log, &f.boot) // the comparison below detects any error
 	copy(f.incarnation[:], log)
-	f.present, f.legacy = marked, !strings.Contains(text, "\nchecksum ")
+	f.hasClaim, f.legacy = marked, !strings.Contains(text, "\nchecksum ")
 	intact := string(f.encode())
 	if text == intact {
 		return f, nil

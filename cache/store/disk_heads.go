@@ -104,7 +104,7 @@ func (x *headCache) add(head *cachedHead, prepared int64) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	h := head.decodedHead
-	charge := headOverhead + int64(len(h.key)+len(h.meta.Header)+8*len(h.meta.Groups)+4*len(h.sums)) + max(prepared, 0)
+	charge := headOverhead + int64(len(h.key)+len(h.meta.Header)+8*len(h.meta.Groups)+4*len(h.checksums)) + max(prepared, 0)
 	if x.cache == nil || charge > headChargeMax || x.bytes.Load()+charge > x.maxBytes+x.maxBytes/8 || !x.reserveMemory(charge) {
 		return
 	}

@@ -104,7 +104,7 @@ func waitUntil(t testing.TB, what string, condition func() bool) {
 }
 
 // idle reports whether all appended records and removals have been written to the files.
-func (d *Disk) idle() bool {
+func (d *Disk) allWritten() bool {
 	for _, v := range d.volumes {
 		v.mu.Lock()
 		busy := v.backlogBytes > 0 || len(v.pendingRemovals) > 0
@@ -118,7 +118,7 @@ func (d *Disk) idle() bool {
 }
 
 // ready reports whether all directories are writable and have space for new segments.
-func (d *Disk) ready() bool {
+func (d *Disk) allWritable() bool {
 	for _, v := range d.volumes {
 		v.mu.Lock()
 		ok := v.checkWritable() == nil && v.hasSpace(freeSegmentsTarget)
@@ -133,7 +133,7 @@ func (d *Disk) ready() bool {
 // sealOpen seals the open segment of each directory.
 func (d *Disk) sealOpen(t testing.TB) {
 	t.Helper()
-	waitUntil(t, "a segment is ready", d.ready)
+	waitUntil(t, "a segment is ready", d.allWritable)
 	for _, v := range d.volumes {
 		v.mu.Lock()
 		v.appendRemovals()

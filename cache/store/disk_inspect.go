@@ -141,9 +141,9 @@ func openOffline(fsys filesystem, dir string) (*offlineDir, error) {
 		return nil, errors.Join(err, lock.Close())
 	}
 	s := &offlineDir{lock: lock, survivorList: list}
-	if !ok || !f.present && slices.Contains(names, survivorListFileName) {
+	if !ok || !f.hasClaim && slices.Contains(names, survivorListFileName) {
 		s.damage = []Damage{{Segment: formatName, Err: errFormat}}
-	} else if f.present && !f.legacy && !list.valid {
+	} else if f.hasClaim && !f.legacy && !list.valid {
 		s.damage = []Damage{{Segment: survivorListFileName, Err: errSurvivorListInvalid}}
 	}
 	entries := 0
@@ -220,7 +220,7 @@ func (s *offlineDir) verify(n int, e tableEntry) (key string, err error) {
 			if !ok {
 				return key, fmt.Errorf("disk: the body's segment is missing: %w", ErrNotFound)
 			}
-			seg, off, length, sums = s.segments[i].seg, int64(h.bodyAddress&(1<<addressBits-1)), int(h.meta.Length), h.sums
+			seg, off, length, sums = s.segments[i].seg, int64(h.bodyAddress&(1<<addressBits-1)), int(h.meta.Length), h.checksums
 		}
 	}
 	if err == nil && !bodyIsIntact(seg, off, length, sums) {

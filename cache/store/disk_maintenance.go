@@ -89,7 +89,7 @@ func (v *volume) maintenanceLoop(ctx context.Context) {
 // files.
 func (v *volume) maintain(ctx context.Context) {
 	v.retryUnlinks()
-	v.fitBudget()
+	v.fitBudgetToFreeSpace()
 	v.updateOldestIsCold()
 	if v.indexOverflowed() || v.noSpace.Swap(false) && v.segmentCount() > freeSegmentsTarget {
 		v.reclaimOldest(ctx)
@@ -105,7 +105,7 @@ func (v *volume) maintain(ctx context.Context) {
 func (v *volume) hasSpace(n int64) bool {
 	v.listMu.RLock()
 	defer v.listMu.RUnlock()
-	return v.chargedBytes+n*v.capacity.Load() <= v.budget.Load()
+	return v.chargedBytes+n*v.segmentCapacity.Load() <= v.budget.Load()
 }
 
 // indexOverflowed reports whether the index has rejected an entry since the last call.
@@ -217,7 +217,7 @@ func (v *volume) closeIdleFiles() {
 }
 
 // limitFiles wakes the maintenance goroutine if too many files are open.
-func (v *volume) limitFiles() {
+func (v *volume) wakeIfTooManyOpenFiles() {
 	if v.files.open.Load() > v.files.max {
 		signal(v.maintainNow)
 	}

@@ -64,7 +64,7 @@ func (m *diskModel) reopen() {
 	}
 	m.boot++
 	m.d = startClaimedDisk(m.t, configs, smallTuning(m.fs), m.boot, 0)
-	waitUntil(m.t, "the store is ready", m.d.ready)
+	waitUntil(m.t, "the store is ready", m.d.allWritable)
 }
 
 func (m *diskModel) inject(fault func(op, path string) error) {
@@ -194,7 +194,7 @@ func (m *diskModel) checkAll() {
 
 // waitForWrites waits until everything is written to the files, so that it survives a kill.
 func (m *diskModel) waitForWrites() {
-	waitUntil(m.t, "all is written", m.d.idle)
+	waitUntil(m.t, "all is written", m.d.allWritten)
 	for i := range m.keys {
 		if key := &m.keys[i]; key.currentIndex >= 0 {
 			key.durableIndex = key.currentIndex
@@ -261,7 +261,7 @@ func TestDiskModelFaults(t *testing.T) {
 					waitUntil(t, "a segment is given up", m.hasLostObjects)
 				}
 				m.inject(nil)
-				waitUntil(t, "the store has recovered", func() bool { return m.d.idle() && m.d.ready() })
+				waitUntil(t, "the store has recovered", func() bool { return m.d.allWritten() && m.d.allWritable() })
 				m.mayMissObjects = m.mayMissObjects || m.hasLostObjects()
 				m.checkAll()
 				m.run(60)
@@ -290,7 +290,7 @@ func TestDiskModelDamage(t *testing.T) {
 	for round := range 12 {
 		m.run(80)
 		for range m.rng.IntN(4) {
-			waitUntil(t, "all is written", m.d.idle)
+			waitUntil(t, "all is written", m.d.allWritten)
 			paths := segmentFiles(t, m.dirs[0])
 			path := paths[m.rng.IntN(len(paths))]
 			if info, err := os.Stat(path); err == nil && info.Size() > 0 {

@@ -94,7 +94,7 @@ func (v *volume) openBody(seg *segment, word slotWord, h *objectHead) (*diskBody
 		}
 		off = int64(h.bodyAddress & (1<<addressBits - 1))
 	}
-	b.pieces = []*bodyPiece{{seg: seg, off: off, fingerprint: fingerprintOf(h.hash), indexWord: word, sums: h.sums}}
+	b.pieces = []*bodyPiece{{seg: seg, off: off, fingerprint: fingerprintOf(h.hash), indexWord: word, checksums: h.checksums}}
 	return b, nil
 }
 
@@ -150,7 +150,7 @@ func (v *volume) freshen(key Key, meta Meta) error {
 func (v *volume) freshenFrom(seg *segment, word slotWord, old *objectHead, meta Meta) error {
 	h := &objectHead{
 		recordPrefix: recordPrefix{hash: old.hash}, meta: meta, key: old.key,
-		fillID: old.fillID, sliceBytes: old.sliceBytes, sums: old.sums, bodyAddress: old.bodyAddress,
+		fillID: old.fillID, sliceBytes: old.sliceBytes, checksums: old.checksums, bodyAddress: old.bodyAddress,
 	}
 	h.meta.Length = old.meta.Length
 	if h.fillID == 0 && h.meta.Length > 0 {

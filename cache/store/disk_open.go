@@ -99,7 +99,7 @@ func (d *Disk) recover() error {
 		if err := v.markUnavailable(errs[i]); err != nil {
 			return err
 		}
-		v.fitBudget()
+		v.fitBudgetToFreeSpace()
 	}
 	return nil
 }
@@ -149,7 +149,7 @@ func (d *Disk) reattach(v *volume) error {
 			return err
 		}
 	}
-	v.fitBudget()
+	v.fitBudgetToFreeSpace()
 	return v.writeClaim(d.claim, true)
 }
 

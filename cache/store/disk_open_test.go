@@ -174,7 +174,7 @@ func TestDiskDoesNotWriteToReplacedDirectory(t *testing.T) {
 	fs := newFaultFS(rand.New(rand.NewPCG(1, 1)))
 	r := startDisk(t, configsOf(64<<20, dir), smallTuning(fs))
 	fillDisk(t, r.Disk, 0, 10, 1000)
-	waitUntil(t, "all is written", r.idle)
+	waitUntil(t, "all is written", r.allWritten)
 	fs.inject(failOps(syscall.EIO, ".seg", "write", "create"))
 	mustPut(t, r.Disk, keyOf(r.Disk, 20), 21<<32, 1000)
 	waitUntil(t, "it fails", func() bool { return r.Stats().Directories[0].SegmentsLost > 0 })
@@ -233,7 +233,7 @@ func TestUnreadableSegmentRestoresNothing(t *testing.T) {
 			for i := range 4 {
 				if i == 2 {
 					remove(r, 0)
-					waitUntil(t, "the removal is written", r.idle)
+					waitUntil(t, "the removal is written", r.allWritten)
 				}
 				fillDisk(t, r.Disk, i, i+1, 100)
 				r.sealOpen(t)

@@ -53,7 +53,7 @@ func (pc *bodyPiece) extent(length, off, n int64) extent {
 }
 
 // cached reports whether all of the extent is in memory. It does no I/O.
-func (e extent) cached() bool {
+func (e extent) inPageCache() bool {
 	n := min(e.n, e.seg.writtenBytes.Load()-e.off) // the rest is still in the write backlog
 	if n <= 0 {
 		return true
@@ -72,7 +72,7 @@ func (e extent) prefetch() {
 	switch {
 	case err != nil: // the following read reports the error
 	case e.kernelReadAhead:
-		e.seg.readAhead.Store(true)
+		e.seg.hadReadAhead.Store(true)
 		e.seg.verifiedRanges.dropEvicted(f, e.off, segmentMax)
 	default:
 		e.seg.verifiedRanges.dropEvicted(f, e.off, e.off+e.n+e.prefetchBytes)
@@ -136,7 +136,7 @@ func (v *volume) recordReadTimeout() error {
 
 // beginRead prepares a read of e. If it reports true, the caller releases a slot after the read.
 func (v *volume) beginRead(e extent, cached bool) (slot bool, err error) {
-	if cached && !e.seg.readAhead.Load() {
+	if cached && !e.seg.hadReadAhead.Load() {
 		return false, nil
 	}
 	if !v.readSlots.take(readSlotTimeout) {
@@ -150,7 +150,7 @@ func (v *volume) beginRead(e extent, cached bool) (slot bool, err error) {
 
 // canReadWithoutBlocking reports whether e can be read now without waiting.
 func (v *volume) canReadWithoutBlocking(e extent) bool {
-	return e.cached() && (!e.seg.readAhead.Load() || len(v.readSlots.semaphore) < readThreadsMax)
+	return e.inPageCache() && (!e.seg.hadReadAhead.Load() || len(v.readSlots.semaphore) < readThreadsMax)
 }
 
 // loadWithTimeout loads e for a lookup. It gives up after lookupTimeout, or immediately if the disk is
@@ -211,7 +211,7 @@ func (v *volume) read(e extent, p []byte) error {
 	if !v.health.readable() {
 		return fmt.Errorf("%w: reads are paused after repeated errors", ErrBroken)
 	}
-	slot, err := v.beginRead(e, e.cached())
+	slot, err := v.beginRead(e, e.inPageCache())
 	if err != nil {
 		return err
 	}
@@ -219,7 +219,7 @@ func (v *volume) read(e extent, p []byte) error {
 	if slot {
 		v.readSlots.release()
 	}
-	v.limitFiles()
+	v.wakeIfTooManyOpenFiles()
 	if err == nil {
 		v.health.readSucceeded()
 		return nil

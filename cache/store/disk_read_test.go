@@ -26,7 +26,7 @@ func openDiskOnFaultFS(t *testing.T, n, size int) (*tieredFixture, *faultFS) {
 	for i := range n {
 		mustPut(t, b.disk, b.Hasher().Key(fmt.Sprint(i)), uint64(i+1)<<32, size)
 	}
-	waitUntil(t, "all is written", b.disk.idle)
+	waitUntil(t, "all is written", b.disk.allWritten)
 	return b, fs
 }
 
@@ -273,7 +273,7 @@ func TestColdHitReadsOnlyItsRecord(t *testing.T) {
 			r := startDisk(t, configsOf(8<<30, dir), defaultTuning)
 			defer r.stop(t)
 			fillDisk(t, r.Disk, 0, objects, size)
-			waitUntil(t, "all is written", r.idle)
+			waitUntil(t, "all is written", r.allWritten)
 			files := segmentFiles(t, dir)
 			if cachedBytes(t, files, false) == 0 || cachedBytes(t, files, true) > 0 {
 				t.Skip("this file system's page cache cannot be inspected or emptied")

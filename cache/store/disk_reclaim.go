@@ -177,7 +177,7 @@ func (v *volume) prepareReinsert(seg *segment, e tableEntry, word slotWord) (w *
 	}
 	var body []byte
 	if h.fillID == 0 {
-		if body, err = v.readWhole(seg, off, int(h.meta.Length), h.sums); err != nil {
+		if body, err = v.readWhole(seg, off, int(h.meta.Length), h.checksums); err != nil {
 			return nil, true, err
 		}
 	}
@@ -187,7 +187,7 @@ func (v *volume) prepareReinsert(seg *segment, e tableEntry, word slotWord) (w *
 	if err != nil {
 		return nil, true, err
 	}
-	return &recordWrite{head: head, body: body, prefix: &h.recordPrefix, fingerprint: e.fingerprint, flags: word & slotOutdated, expectedIndexWord: word, background: true}, true, nil
+	return &recordWrite{head: head, body: body, prefix: &h.recordPrefix, fingerprint: e.fingerprint, flags: word & slotOutdated, expectedIndexWord: word, ignoresBacklogLimit: true}, true, nil
 }
 
 // prepareSliceReinsert returns the write that reinserts a slice, or nil if its object no longer exists.
@@ -200,14 +200,14 @@ func (v *volume) prepareSliceReinsert(seg *segment, word slotWord, p recordPrefi
 		return nil, nil
 	}
 	off := int64(unitOf(word.pos()))*unitBytes + int64(p.headBytes)
-	body, err := v.readWhole(seg, off, p.bodyBytes, h.sums)
+	body, err := v.readWhole(seg, off, p.bodyBytes, h.checksums)
 	if err != nil {
 		return nil, err
 	}
 	h.recordPrefix = recordPrefix{bodyBytes: len(body)}
 	return &recordWrite{
 		head: encodeSlice(h), body: body, prefix: &h.recordPrefix,
-		fingerprint: sliceFingerprint(h.fillID, h.number), expectedIndexWord: word, background: true,
+		fingerprint: sliceFingerprint(h.fillID, h.number), expectedIndexWord: word, ignoresBacklogLimit: true,
 	}, nil
 }
 

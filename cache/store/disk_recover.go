@@ -47,7 +47,7 @@ func (v *volume) resize(bytes int64) {
 		capacity = min(segmentMax, max(bytes/segmentsTarget, smallSegmentBytes), bytes/segmentsMin)
 	}
 	v.budget.Store(bytes)
-	v.capacity.Store(capacity / unitBytes * unitBytes)
+	v.segmentCapacity.Store(capacity / unitBytes * unitBytes)
 }
 
 // maxEntries returns the limit for the number of index entries.
@@ -55,7 +55,7 @@ func (v *volume) maxEntries() int64 { return v.budget.Load() / v.tuning.bytesPer
 
 // sliceBytes returns the length of a slice, which must be small compared with a segment.
 func (v *volume) sliceBytes() int {
-	return int(min(sliceMax, max(v.capacity.Load()/4/blockBytes, 1)*blockBytes))
+	return int(min(sliceMax, max(v.segmentCapacity.Load()/4/blockBytes, 1)*blockBytes))
 }
 
 // maxObjectBytes returns the size limit that keeps one object from filling the directory.
@@ -66,7 +66,7 @@ func (v *volume) maxObjectBytes() int64 { return v.budget.Load() / 2 }
 func (v *volume) fullness() float64 {
 	v.listMu.RLock()
 	defer v.listMu.RUnlock()
-	return float64(v.chargedBytes+freeSegmentsTarget*v.capacity.Load()) / float64(v.budget.Load())
+	return float64(v.chargedBytes+freeSegmentsTarget*v.segmentCapacity.Load()) / float64(v.budget.Load())
 }
 
 // loadedSegment is a segment as read at startup.
@@ -111,10 +111,10 @@ func (v *volume) recover() error {
 		if err == nil && v.checkLoadedSegment(l, list) {
 			// Append to the last segment only if that reuses no position: the list would allow the
 			// wrong record.
-			v.addLoadedSegment(l, list, i == len(ids)-1 && positionOf(id, 0)+uint64(l.end/unitBytes) >= list.end)
+			v.addLoadedSegment(l, list, i == len(ids)-1 && positionOf(id, 0)+uint64(l.end/unitBytes) >= list.nextPosition)
 		}
 	}
-	v.lastID = max(v.lastID, (max(list.end, 1)-1)>>unitBits)
+	v.lastID = max(v.lastID, (max(list.nextPosition, 1)-1)>>unitBits)
 	v.startupSurvivors, v.startupSurvivors.positions = list, nil
 	return err
 }
@@ -146,7 +146,7 @@ func listSegments(fs filesystem, dir string, f formatFile) (ids []uint64, list s
 
 // loadSegment reads the table of a segment, or scans its records if it has none.
 func loadSegment(fs filesystem, files *openFiles, dir string, id uint64) (l loadedSegment) {
-	seg := &segment{id: id, path: filepath.Join(dir, segmentName(id)), fs: fs, files: files, created: true, sealed: true}
+	seg := &segment{id: id, path: filepath.Join(dir, segmentName(id)), fs: fs, files: files, fileCreated: true, sealed: true}
 	l.seg = seg
 	f, err := seg.ensureOpen()
 	if err != nil {
@@ -271,13 +271,13 @@ func fingerprintAndSums(p recordPrefix, rest []byte) (uint64, []uint32, error) {
 		if h.flags&flagExternalBody != 0 {
 			return fingerprintOf(p.hash), nil, nil
 		}
-		return fingerprintOf(p.hash), h.sums, nil
+		return fingerprintOf(p.hash), h.checksums, nil
 	case kindSlice:
 		h, err := decodeSlice(p, rest)
 		if err != nil {
 			return 0, nil, err
 		}
-		return sliceFingerprint(h.fillID, h.number), h.sums, nil
+		return sliceFingerprint(h.fillID, h.number), h.checksums, nil
 	case kindRemoval:
 		return 0, nil, nil
 	}
@@ -311,7 +311,7 @@ func (v *volume) checkLoadedSegment(l loadedSegment, list survivorList) bool {
 		return true
 	case errors.Is(l.err, os.ErrNotExist):
 	case l.err != nil && !errors.Is(l.err, errInvalidSegment):
-		l.seg.chargedBytes = cmp.Or(l.seg.size, v.capacity.Load())
+		l.seg.chargedBytes = cmp.Or(l.seg.size, v.segmentCapacity.Load())
 		l.seg.minOrder.Store(math.MaxUint64) // the index has none of its objects, so sweeps skip it
 		v.addSegment(l.seg)
 	default:
@@ -336,7 +336,7 @@ func (v *volume) addLoadedSegment(l loadedSegment, list survivorList, reopen boo
 	}
 	seg.chargedBytes = seg.size
 	if !l.sealed {
-		v.repair(l, reopen)
+		v.truncateUnsealedSegment(l, reopen)
 	}
 	v.addSegment(seg)
 	v.stats.indexFullDrops.Add(replayLog(v.index, v.lastID, l, list))
@@ -345,7 +345,7 @@ func (v *volume) addLoadedSegment(l loadedSegment, list survivorList, reopen boo
 // repair truncates a segment without a table after its last complete record. If reopen is set, it
 // becomes the open segment; otherwise repair writes its table. If that fails, its objects last until
 // the next sweep.
-func (v *volume) repair(l loadedSegment, reopen bool) {
+func (v *volume) truncateUnsealedSegment(l loadedSegment, reopen bool) {
 	seg, table := l.seg, encodeTable(l.seg.id, l.end, l.entries)
 	defer seg.closeIdle()
 	f, err := seg.ensureOpen()
@@ -354,7 +354,7 @@ func (v *volume) repair(l loadedSegment, reopen bool) {
 	}
 	seg.size, seg.chargedBytes = l.end, l.end+int64(len(table))
 	if reopen {
-		seg.sealed, seg.entries, seg.chargedBytes = false, l.entries, max(v.capacity.Load(), seg.chargedBytes)
+		seg.sealed, seg.entries, seg.chargedBytes = false, l.entries, max(v.segmentCapacity.Load(), seg.chargedBytes)
 		v.openSegment, v.writeQueue = seg, []*segment{seg}
 	} else if _, err := f.WriteAt(table, l.end); err == nil {
 		seg.size = seg.chargedBytes

@@ -40,7 +40,7 @@ func TestDiskSendTo(t *testing.T) {
 	for i, n := range sizes {
 		mustPut(t, r.Disk, keyOf(r.Disk, i), uint64(i+1)<<32, n)
 	}
-	waitUntil(t, "all is written", r.idle)
+	waitUntil(t, "all is written", r.allWritten)
 	var wg sync.WaitGroup
 	for i, n := range sizes {
 		for range 4 {
@@ -134,7 +134,7 @@ func TestDiskSendDeadline(t *testing.T) {
 	defer r.stop(t)
 	const n = 3 << 20
 	mustPut(t, r.Disk, keyOf(r.Disk, 1), 1<<32, n)
-	waitUntil(t, "all is written", r.idle)
+	waitUntil(t, "all is written", r.allWritten)
 	s, err := r.Open(keyOf(r.Disk, 1))
 	if err != nil {
 		t.Fatal(err)
@@ -179,7 +179,7 @@ func TestDiskSendRemoved(t *testing.T) {
 	defer r.stop(t)
 	const n = 400_000
 	mustPut(t, r.Disk, keyOf(r.Disk, 1), 1<<32, n)
-	waitUntil(t, "all is written", r.idle)
+	waitUntil(t, "all is written", r.allWritten)
 	s, err := r.Open(keyOf(r.Disk, 1))
 	if err != nil {
 		t.Fatal(err)
@@ -224,7 +224,7 @@ func TestDiskSendErrors(t *testing.T) {
 	for i := range 2 {
 		mustPut(t, r.Disk, keyOf(r.Disk, i), uint64(i+1)<<32, n)
 	}
-	waitUntil(t, "all is written", r.idle)
+	waitUntil(t, "all is written", r.allWritten)
 	open := func(i int) *Stored {
 		s, err := r.Open(keyOf(r.Disk, i))
 		if err != nil {
@@ -283,7 +283,7 @@ func TestSendChecksReloadedBytes(t *testing.T) {
 			r := startDisk(t, configsOf(8<<30, dir), defaultTuning)
 			defer r.stop(t)
 			mustPut(t, r.Disk, keyOf(r.Disk, 1), 1<<32, int(tc.size))
-			waitUntil(t, "all is written", r.idle)
+			waitUntil(t, "all is written", r.allWritten)
 			client, server := tcpPair(t)
 			go func() { _, _ = io.Copy(io.Discard, client) }()
 			open := func() *Stored {

@@ -24,7 +24,7 @@ const (
 )
 
 // fitBudget sets the budget to the configured size or the available space, whichever is less.
-func (v *volume) fitBudget() {
+func (v *volume) fitBudgetToFreeSpace() {
 	total, free, err := v.tuning.fs.space(v.dir)
 	if err != nil {
 		return // the writer will detect the problem
@@ -62,7 +62,7 @@ func (v *volume) fileBytes() int64 {
 func (v *volume) setBudget(bytes int64) {
 	v.resize(bytes)
 	v.index.setEntryLimit(v.maxEntries())
-	if v.openSegment != nil && v.openSegment.chargedBytes > 2*v.capacity.Load() {
+	if v.openSegment != nil && v.openSegment.chargedBytes > 2*v.segmentCapacity.Load() {
 		// Only sealed segments can be reclaimed.
 		v.backlogBytes += v.openSegment.seal()
 		v.openSegment = nil

@@ -63,7 +63,7 @@ func TestDiskOnSmallFileSystem(t *testing.T) {
 			n++
 			waitUntil(t, "it is taken", func() bool { return r.put(keyOf(r.Disk, n), uint64(n)<<32, size) == nil })
 		}
-		waitUntil(t, "all is written", r.idle)
+		waitUntil(t, "all is written", r.allWritten)
 		wantTag(t, r.Disk, keyOf(r.Disk, n), uint64(n)<<32)
 	}
 	fill(2 * total)
@@ -120,7 +120,7 @@ func TestDiskRecreatesDeletedDirectory(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), "data", "cache")
 			r := startDisk(t, configsOf(64<<20, dir), smallTuning(osFS{}))
 			fillDisk(t, r.Disk, 0, 50, 2000)
-			waitUntil(t, "all is written", r.idle)
+			waitUntil(t, "all is written", r.allWritten)
 			if err := remove(dir); err != nil {
 				t.Fatal(err)
 			}
@@ -129,10 +129,10 @@ func TestDiskRecreatesDeletedDirectory(t *testing.T) {
 				_ = r.put(keyOf(r.Disk, n), uint64(n+1)<<32, 50_000)
 				n++
 				_, err := os.Stat(filepath.Join(dir, formatName))
-				return err == nil && r.ready()
+				return err == nil && r.allWritable()
 			})
 			fillDisk(t, r.Disk, 0, 50, 3000)
-			waitUntil(t, "all is written", r.idle)
+			waitUntil(t, "all is written", r.allWritten)
 			r.stop(t)
 			r = startDisk(t, configsOf(64<<20, dir), smallTuning(osFS{}))
 			defer r.stop(t)
@@ -165,7 +165,7 @@ func TestDiskClosesWhenFull(t *testing.T) {
 	fs := newFaultFS(rand.New(rand.NewPCG(1, 1)))
 	r := startDisk(t, configsOf(64<<20, dir), smallTuning(fs))
 	fillDisk(t, r.Disk, 0, 50, 2000)
-	waitUntil(t, "all is written", r.idle)
+	waitUntil(t, "all is written", r.allWritten)
 	fs.inject(failOps(syscall.ENOSPC, ".seg", "write", "create"))
 	if err := r.Remove(keyOf(r.Disk, 1)); err != nil {
 		t.Fatal(err)

@@ -47,7 +47,7 @@ func TestDiskReclaim(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	waitUntil(t, "all is written", r.idle)
+	waitUntil(t, "all is written", r.allWritten)
 	first := segmentFiles(t, dir)[0]
 	fillUntilReclaimed(t, r.Disk, 1000, 2) // the segments of the first 40 objects
 	wantTag(t, r.Disk, keyOf(r.Disk, 10), 11<<32|2)
@@ -84,7 +84,7 @@ func TestDiskReclaim(t *testing.T) {
 func fillUntilReclaimed(t *testing.T, d *Disk, n int, segments int64) {
 	t.Helper()
 	for d.Stats().Directories[0].Reclaimed < segments {
-		waitUntil(t, "the keeper has caught up", d.ready)
+		waitUntil(t, "the keeper has caught up", d.allWritable)
 		fillDisk(t, d, n, n+1, 20_000)
 		n++
 	}
@@ -156,7 +156,7 @@ func TestDiskLostSlice(t *testing.T) {
 	slice := int64(r.volumes[0].sliceBytes())
 	key := keyOf(r.Disk, 1)
 	mustPut(t, r.Disk, key, 1<<32, size)
-	waitUntil(t, "all is written", r.idle)
+	waitUntil(t, "all is written", r.allWritten)
 
 	before := r.Stats().Directories[0].BytesRead
 	s, err := r.Open(key)
@@ -170,7 +170,7 @@ func TestDiskLostSlice(t *testing.T) {
 	if n := r.Stats().Directories[0].BytesRead - before; n != 2*blockBytes {
 		t.Errorf("read %d bytes for a range in two blocks", n)
 	}
-	if at, n := s.Gap(0, size); n != 0 {
+	if at, n := s.MissingRange(0, size); n != 0 {
 		t.Errorf("gap of %d at %d in a whole object", n, at)
 	}
 	s.Close()
@@ -189,10 +189,10 @@ func TestDiskLostSlice(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	if at, n := s.Gap(100, size); at != 2*slice || n != slice {
+	if at, n := s.MissingRange(100, size); at != 2*slice || n != slice {
 		t.Errorf("gap of %d at %d, want %d at %d", n, at, slice, 2*slice)
 	}
-	if at, n := s.Gap(2*slice+10, 20); at != 2*slice+10 || n != 20 {
+	if at, n := s.MissingRange(2*slice+10, 20); at != 2*slice+10 || n != 20 {
 		t.Errorf("gap of %d at %d inside the gap", n, at)
 	}
 	if _, err := s.ReadAt(got, 2*slice); !errors.Is(err, ErrNotFound) {
@@ -211,7 +211,7 @@ func TestDiskDamage(t *testing.T) {
 	r := startDisk(t, configsOf(64<<20, dir), smallTuning(osFS{}))
 	defer r.stop(t)
 	fillDisk(t, r.Disk, 0, 3, 150)
-	waitUntil(t, "all is written", r.idle)
+	waitUntil(t, "all is written", r.allWritten)
 	damageBody(t, dir, 1<<32)
 	seg := segmentFiles(t, dir)[0]
 	flipBit(t, seg, unitBytes+3*unitBytes/2) // in the second record's head
@@ -265,7 +265,7 @@ func TestDiskSlowDevice(t *testing.T) {
 	defer r.stop(t)
 	unblock := sync.OnceFunc(func() { close(block) })
 	defer unblock()
-	waitUntil(t, "the store is ready", r.ready)
+	waitUntil(t, "the store is ready", r.allWritable)
 	fs.inject(func(op, path string) error {
 		if op == "write" {
 			blocked <- struct{}{}
@@ -288,7 +288,7 @@ func TestDiskSlowDevice(t *testing.T) {
 	}
 	fs.inject(nil)
 	unblock()
-	waitUntil(t, "the backlog is written", r.idle)
+	waitUntil(t, "the backlog is written", r.allWritten)
 	wantTag(t, r.Disk, keyOf(r.Disk, 0), 1<<32)
 	mustPut(t, r.Disk, keyOf(r.Disk, 2), 3<<32, 100_000)
 }
@@ -411,7 +411,7 @@ func TestDiskLimitsOpenFiles(t *testing.T) {
 	r := startDisk(t, configsOf(32<<20, t.TempDir()), smallTuning(osFS{}))
 	defer r.stop(t)
 	fillDisk(t, r.Disk, 0, 400, 60_000)
-	waitUntil(t, "all is written", r.idle)
+	waitUntil(t, "all is written", r.allWritten)
 	var wg sync.WaitGroup
 	for g := range 4 {
 		wg.Go(func() {
@@ -443,12 +443,12 @@ func TestWrittenSegmentsHoldNoBuffers(t *testing.T) {
 	before := live()
 	for i := range uint64(30) {
 		mustPut(t, r.Disk, keyOf(r.Disk, int(i)), i, 400<<10) // one segment per object
-		waitUntil(t, "all is written", r.idle)
+		waitUntil(t, "all is written", r.allWritten)
 		runtime.GC()
 		runtime.GC()
 	}
 	r.sealOpen(t)
-	waitUntil(t, "all is written", r.idle)
+	waitUntil(t, "all is written", r.allWritten)
 	if more := live() - before; more > 6<<20 {
 		t.Errorf("with 30 segments on disk %d MB more are in use", more>>20)
 	}

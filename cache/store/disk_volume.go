@@ -17,7 +17,7 @@ type volume struct {
 	format           formatFile
 	configuredBudget atomic.Int64 // in bytes
 	budget           atomic.Int64 // the current budget; changes together with capacity, under mu
-	capacity         atomic.Int64 // size of a new segment
+	segmentCapacity  atomic.Int64 // size of a new segment
 	tuning           tuning
 	log              *slog.Logger
 	lock             io.Closer // nil while the directory is unavailable
@@ -38,7 +38,7 @@ type volume struct {
 	backlogBytes     int64      // bytes appended but not yet written
 	pendingRemovals  []removal  // not yet appended to the log
 	closed           bool
-	sequence         uint64
+	lastSequence     uint64
 
 	listMu             sync.RWMutex // guards the set of segments
 	segments           map[uint64]*segment
@@ -110,7 +110,7 @@ type recordWrite struct {
 	// word's record.
 	expectedIndexWord slotWord
 	// background exempts the write from the backlog's limit, because its caller can wait.
-	background bool
+	ignoresBacklogLimit bool
 	// completesObject marks the final records of an object whose other slices are in the log. They may
 	// exceed the backlog's limit, because Commit cannot wait and the bytes only move there from a write
 	// buffer.
@@ -118,7 +118,7 @@ type recordWrite struct {
 	// mayWait selects errMustWait instead of ErrFull if space is likely to become free.
 	mayWait bool
 	// inMemory marks a copy of an object that the memory tier currently serves.
-	inMemory bool
+	alsoInMemory bool
 }
 
 // put appends a record and returns its segment, pinned, and its position. It does no I/O and waits for
@@ -151,15 +151,15 @@ func (v *volume) appendRecord(w *recordWrite) (*segment, error) {
 		return nil, err
 	}
 	size := int64(unitsOf(len(w.head)+len(w.body))) * unitBytes
-	if size+unitBytes+int64(tableBytes(1)) > v.capacity.Load() {
+	if size+unitBytes+int64(tableBytes(1)) > v.segmentCapacity.Load() {
 		return nil, ErrTooLarge
 	}
-	if v.backlogBytes+size > v.tuning.backlogMax && !w.background && !w.completesObject {
+	if v.backlogBytes+size > v.tuning.backlogMax && !w.ignoresBacklogLimit && !w.completesObject {
 		return nil, w.fullError(&v.stats.backlogFullDrops)
 	}
 	if v.openSegment == nil || v.openSegment.size+size+int64(tableBytes(len(v.openSegment.entries)+1)) > v.openSegment.chargedBytes {
 		spare := int64(spareSegments)
-		if w.background {
+		if w.ignoresBacklogLimit {
 			spare = 0
 		}
 		if v.rotateSegment(spare) != nil {
@@ -168,12 +168,12 @@ func (v *volume) appendRecord(w *recordWrite) (*segment, error) {
 	}
 	seg := v.openSegment
 	unit := int(seg.size / unitBytes)
-	v.sequence = max(v.sequence+1, uint64(time.Now().UnixNano()))
-	finalizeHead(w.head, positionOf(seg.id, unit), v.sequence)
+	v.lastSequence = max(v.lastSequence+1, uint64(time.Now().UnixNano()))
+	finalizeHead(w.head, positionOf(seg.id, unit), v.lastSequence)
 	w.prefix.headBytes, w.prefix.bodyBytes = len(w.head), len(w.body)
 	seg.entries = append(seg.entries, makeEntry(w.fingerprint, unit, w.prefix))
 	seg.updateMinOrder(w)
-	seg.append(!w.inMemory && len(w.body) > 0, w.head, w.body, padding[:size-int64(len(w.head)+len(w.body))])
+	seg.append(!w.alsoInMemory && len(w.body) > 0, w.head, w.body, padding[:size-int64(len(w.head)+len(w.body))])
 	v.backlogBytes += size
 	if v.backlogBytes >= batchBytes {
 		signal(v.flushNow)
@@ -199,7 +199,7 @@ func (v *volume) rotateSegment(spare int64) error {
 	if v.openSegment != nil {
 		v.backlogBytes += v.openSegment.seal()
 	}
-	v.openSegment = newSegment(v.tuning.fs, &v.files, v.dir, v.lastID+1, v.capacity.Load())
+	v.openSegment = newSegment(v.tuning.fs, &v.files, v.dir, v.lastID+1, v.segmentCapacity.Load())
 	v.addSegment(v.openSegment)
 	v.writeQueue = append(v.writeQueue, v.openSegment)
 	v.backlogBytes += v.openSegment.size
@@ -244,7 +244,7 @@ func (v *volume) queueRemoval(fingerprint uint64, word slotWord) {
 func (v *volume) appendRemovals() {
 	for len(v.pendingRemovals) > 0 {
 		n := min(len(v.pendingRemovals), removalsMax)
-		w := &recordWrite{head: encodeRemovals(v.pendingRemovals[:n]), prefix: &recordPrefix{kind: kindRemoval}, background: true}
+		w := &recordWrite{head: encodeRemovals(v.pendingRemovals[:n]), prefix: &recordPrefix{kind: kindRemoval}, ignoresBacklogLimit: true}
 		if _, err := v.appendRecord(w); err != nil {
 			return // the rest stay queued
 		}
@@ -284,13 +284,13 @@ func (v *volume) flush(all bool) error {
 		if seg == nil {
 			return nil
 		}
-		if err := v.writeOut(seg, b, off); err != nil {
+		if err := v.writeToFile(seg, b, off); err != nil {
 			return err
 		}
 	}
 }
 
-func (v *volume) writeOut(seg *segment, b []byte, off int64) error {
+func (v *volume) writeToFile(seg *segment, b []byte, off int64) error {
 	if condition, _ := v.health.get(); condition == healthBroken {
 		if err := v.reopen(); err != nil {
 			return err

@@ -23,7 +23,7 @@ type diskWriter struct {
 	mu                  sync.RWMutex // followers read while the leader writes
 	buf                 []byte
 	reservedBufferBytes int64    // the size to which buf may grow
-	sums                []uint32 // checksums of buf, kept while it waits for space
+	bufChecksums        []uint32 // checksums of buf, kept while it waits for space
 	body                diskBody // the slices appended to the log so far
 	err                 error
 	done                bool
@@ -140,10 +140,10 @@ func (w *diskWriter) reserve(n int) error {
 // flushSlice appends the buffer to the log as the next slice. record supplies the options for the
 // write.
 func (w *diskWriter) flushSlice(record recordWrite) error {
-	if w.sums == nil {
-		w.sums = checksums(nil, w.buf)
+	if w.bufChecksums == nil {
+		w.bufChecksums = checksums(nil, w.buf)
 	}
-	h := &sliceHead{fillID: w.fillID, keyFingerprint: fingerprintOf(w.key.Hash), number: len(w.body.pieces), sums: w.sums}
+	h := &sliceHead{fillID: w.fillID, keyFingerprint: fingerprintOf(w.key.Hash), number: len(w.body.pieces), checksums: w.bufChecksums}
 	h.bodyBytes = len(w.buf)
 	head := encodeSlice(h)
 	fingerprint := sliceFingerprint(w.fillID, h.number)
@@ -154,10 +154,10 @@ func (w *diskWriter) flushSlice(record recordWrite) error {
 	}
 	w.body.pieces = append(w.body.pieces, &bodyPiece{
 		seg: seg, off: sliceOffset(position, int64(len(w.buf))), fingerprint: fingerprint,
-		indexWord: makeSlot(position, unitsOf(len(head)), slotSlice), fillID: w.fillID, sliceNumber: h.number, sums: h.sums,
+		indexWord: makeSlot(position, unitsOf(len(head)), slotSlice), fillID: w.fillID, sliceNumber: h.number, checksums: h.checksums,
 	})
 	w.body.length += int64(len(w.buf))
-	w.buf, w.sums = w.buf[:0], nil
+	w.buf, w.bufChecksums = w.buf[:0], nil
 	return nil
 }
 
@@ -253,7 +253,7 @@ func newObjectHead(key Key, meta Meta) *objectHead {
 // slices.
 func (h *objectHead) record(body []byte) (*recordWrite, error) {
 	if h.fillID == 0 {
-		h.bodyBytes, h.sums = len(body), checksums(nil, body)
+		h.bodyBytes, h.checksums = len(body), checksums(nil, body)
 	} else {
 		body = nil
 	}

@@ -28,7 +28,7 @@ const (
 
 // requestInterval estimates how many requests are served between two requests for b.
 func (p *policy) requestInterval(b *object, now int64) float64 {
-	if now-b.countedSince > decayWindows*p.sketch.window {
+	if now-b.countedSince > decayWindows*p.sketch.additionsPerHalving {
 		b.countedSince += (now - b.countedSince) / 2
 		b.priorRequests -= (b.priorRequests + float64(b.hits.Load())) / 2
 	}
@@ -117,13 +117,13 @@ func (p *policy) oldestUnpinned() *object {
 // sampleVictim returns the object with the lowest score in a random sample of the main list. It returns
 // nil if it finds no object without readers.
 func (p *policy) sampleVictim(now int64, wall uint32) (victim *object) {
-	if len(p.main) == 0 {
+	if len(p.mainList) == 0 {
 		return nil
 	}
 	var minScore float64
 	seen := 0
 	for range sampleTries {
-		b := p.main[p.rng.IntN(len(p.main))]
+		b := p.mainList[p.rng.IntN(len(p.mainList))]
 		if b.pinned() {
 			continue
 		}

@@ -180,7 +180,7 @@ func (osFS) identify(path string) (fileID, error) {
 
 type osFile struct {
 	*os.File
-	mapped atomic.Uintptr // see newOSFile
+	mappedAddress atomic.Uintptr // see newOSFile
 }
 
 func (f *osFile) size() (int64, error) {

@@ -21,7 +21,7 @@ const (
 
 // A loadedBody is a verified copy of a body on disk.
 type loadedBody struct {
-	t      *Tiered
+	tiered *Tiered
 	buffer *buffers.Sized
 }
 
@@ -50,13 +50,13 @@ func (t *Tiered) Load(s Stored) (Stored, bool) {
 // which counts them and removes damaged objects.
 func (v *volume) readCached(pc *bodyPiece, p []byte) bool {
 	e := extent{seg: pc.seg, off: pc.off, n: int64(len(p))}
-	if pc.seg.readAhead.Load() || len(pc.sums) != blocksOf(e.n) || !e.cached() {
+	if pc.seg.hadReadAhead.Load() || len(pc.checksums) != blocksOf(e.n) || !e.inPageCache() {
 		return false
 	}
 	if _, err := pc.seg.ReadAt(p, e.off); err != nil {
 		return false
 	}
-	for i, sum := range pc.sums {
+	for i, sum := range pc.checksums {
 		if crc32.Checksum(p[i*blockBytes:min((i+1)*blockBytes, len(p))], castagnoli) != sum {
 			return false
 		}
@@ -75,6 +75,6 @@ func (b *loadedBody) sendTo(syscall.RawConn, int64, int64, bool) (int64, error) 
 }
 
 func (b *loadedBody) release() {
-	b.t.loadedBytes.Add(-int64(cap(b.buffer.B)))
+	b.tiered.loadedBytes.Add(-int64(cap(b.buffer.B)))
 	b.buffer.Release()
 }

@@ -61,7 +61,7 @@ func TestLoadRefuses(t *testing.T) {
 		"last block damaged":  damage(size - 1),
 		"read fails":          func(_ *testing.T, fs *faultFS, _ *bodyPiece) { fs.inject(failOps(errDead, segmentSuffix, "read")) },
 		"evicted":             func(_ *testing.T, fs *faultFS, _ *bodyPiece) { fs.pageCacheEmpty.Store(true) },
-		"kernel reads ahead":  func(_ *testing.T, _ *faultFS, pc *bodyPiece) { pc.seg.readAhead.Store(true) },
+		"kernel reads ahead":  func(_ *testing.T, _ *faultFS, pc *bodyPiece) { pc.seg.hadReadAhead.Store(true) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			b, fs, lookup := lookupOnDisk(t, size)

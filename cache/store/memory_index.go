@@ -65,13 +65,13 @@ func (x *index) shard(h Hash) *shard { return &x.shards[h.Lo%shardCount] }
 
 func tagOf(h Hash) uint32 { return max(uint32(h.Hi>>32), tagsReserved) }
 
-func (t *table) start(h Hash) int { return int(h.Lo>>8) & (len(t.slots) - 1) }
-func (t *table) next(i int) int   { return (i + 1) & (len(t.slots) - 1) }
+func (t *table) firstProbeIndex(h Hash) int { return int(h.Lo>>8) & (len(t.slots) - 1) }
+func (t *table) next(i int) int             { return (i + 1) & (len(t.slots) - 1) }
 
 // find returns the object under key and the index of its slot, or nil and -1.
 func (t *table) find(key Key) (*object, int) {
 	tag := tagOf(key.Hash)
-	for i := t.start(key.Hash); ; i = t.next(i) {
+	for i := t.firstProbeIndex(key.Hash); ; i = t.next(i) {
 		switch t.slots[i].tag.Load() {
 		case tagEmpty:
 			return nil, -1
@@ -131,7 +131,7 @@ func (x *index) put(o *object) *object {
 
 // insert puts o into the first empty slot of its probe sequence.
 func (t *table) insert(o *object) {
-	i := t.start(o.hash)
+	i := t.firstProbeIndex(o.hash)
 	for t.slots[i].tag.Load() != tagEmpty {
 		i = t.next(i)
 	}

@@ -15,21 +15,21 @@ import (
 func newOSFile(f *os.File) *osFile {
 	file := &osFile{File: f}
 	if at, err := unix.MmapPtr(int(f.Fd()), 0, nil, segmentMax, unix.PROT_NONE, unix.MAP_PRIVATE); err == nil {
-		file.mapped.Store(uintptr(at))
+		file.mappedAddress.Store(uintptr(at))
 	} // otherwise nothing counts as cached
 	return file
 }
 
 // Close implements io.Closer.
 func (f *osFile) Close() error {
-	if at := f.mapped.Swap(0); at != 0 {
+	if at := f.mappedAddress.Swap(0); at != 0 {
 		_, _, _ = unix.Syscall(unix.SYS_MUNMAP, at, segmentMax, 0) // fails only for an invalid address
 	}
 	return f.File.Close()
 }
 
 func (f *osFile) cached(off, n int64) bool {
-	at := f.mapped.Load()
+	at := f.mappedAddress.Load()
 	if at == 0 || off+n > segmentMax {
 		return false
 	}

@@ -5,10 +5,10 @@ import "math/bits"
 // A sketch is a count-min sketch of recent requests: four rows of 4-bit counters in one table. All
 // counters are halved whenever added reaches window.
 type sketch struct {
-	table         []uint64 // 16 counters per word
-	window        int64    // the value of additions that triggers a halving
-	additions     int64
-	countingSince int64 // the clock at which counting effectively began, adjusted for halvings
+	table               []uint64 // 16 counters per word
+	additionsPerHalving int64    // the value of additions that triggers a halving
+	additions           int64
+	countingSince       int64 // the clock at which counting effectively began, adjusted for halvings
 }
 
 // sketchBytesMin lets even a small tier track several thousand keys.
@@ -17,7 +17,7 @@ const sketchBytesMin = 64 << 10
 func newSketch(bytes int64) *sketch {
 	words := max(sketchBytesMin, bytes) / 8
 	words = 1 << (bits.Len64(uint64(words)) - 1)
-	return &sketch{table: make([]uint64, words), window: 8 * words}
+	return &sketch{table: make([]uint64, words), additionsPerHalving: 8 * words}
 }
 
 // counter returns the word and the shift of the key's counter in a row. The key is already a good hash,
@@ -36,7 +36,7 @@ func (s *sketch) add(key uint64, now int64) {
 			*word += 1 << shift
 		}
 	}
-	if s.additions++; s.additions >= s.window {
+	if s.additions++; s.additions >= s.additionsPerHalving {
 		s.halve(now)
 	}
 }

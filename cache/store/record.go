@@ -84,14 +84,14 @@ type objectHead struct {
 	fillID      uint64 // identifies the slices; 0 if the body is one piece
 	bodyAddress uint64 // location of the body if flagExternalBody is set
 	sliceBytes  int    // length of every slice but the last
-	sums        []uint32
+	checksums   []uint32
 }
 
 type sliceHead struct {
 	recordPrefix
 	fillID, keyFingerprint uint64 // keyFingerprint is the fingerprint of the object's key
 	number                 int
-	sums                   []uint32
+	checksums              []uint32
 }
 
 // removal records that the fingerprint's record at position, or an earlier one, was removed.
@@ -132,7 +132,7 @@ func finalizeHead(head []byte, position, sequence uint64) {
 // head does not fit in a record.
 func encodeObject(h *objectHead) ([]byte, error) {
 	m := &h.meta
-	size := objectHeadFixedBytes + 8*len(m.Groups) + 4*len(h.sums) + len(h.key) + len(m.Header)
+	size := objectHeadFixedBytes + 8*len(m.Groups) + 4*len(h.checksums) + len(h.key) + len(m.Header)
 	if len(h.key) > keyMax || len(m.Header) > HeaderMax || len(m.Groups) > groupsMax || size > headMax {
 		return nil, ErrTooLarge
 	}
@@ -142,13 +142,13 @@ func encodeObject(h *objectHead) ([]byte, error) {
 		m.Order, m.URL, m.Host, h.fillID, h.bodyAddress} {
 		b = binary.LittleEndian.AppendUint64(b, v)
 	}
-	for _, v := range [...]int{h.sliceBytes, len(h.key), len(m.Header), len(m.Groups), len(h.sums)} {
+	for _, v := range [...]int{h.sliceBytes, len(h.key), len(m.Header), len(m.Groups), len(h.checksums)} {
 		b = binary.LittleEndian.AppendUint32(b, uint32(v))
 	}
 	for _, g := range m.Groups {
 		b = binary.LittleEndian.AppendUint64(b, g)
 	}
-	for _, s := range h.sums {
+	for _, s := range h.checksums {
 		b = binary.LittleEndian.AppendUint32(b, s)
 	}
 	b = append(b, h.key...)
@@ -157,12 +157,12 @@ func encodeObject(h *objectHead) ([]byte, error) {
 
 func encodeSlice(h *sliceHead) []byte {
 	h.kind = kindSlice
-	b := appendPrefix(make([]byte, 0, sliceHeadFixedBytes+4*len(h.sums)), &h.recordPrefix)
+	b := appendPrefix(make([]byte, 0, sliceHeadFixedBytes+4*len(h.checksums)), &h.recordPrefix)
 	b = binary.LittleEndian.AppendUint64(b, h.fillID)
 	b = binary.LittleEndian.AppendUint64(b, h.keyFingerprint)
 	b = binary.LittleEndian.AppendUint32(b, uint32(h.number))
-	b = binary.LittleEndian.AppendUint32(b, uint32(len(h.sums)))
-	for _, s := range h.sums {
+	b = binary.LittleEndian.AppendUint32(b, uint32(len(h.checksums)))
+	for _, s := range h.checksums {
 		b = binary.LittleEndian.AppendUint32(b, s)
 	}
 	return b
@@ -241,7 +241,7 @@ func decodeObject(p recordPrefix, rest []byte) (*objectHead, error) {
 		}
 	}
 	rest = rest[8*groups:]
-	h.sums = decodeSums(rest, sums)
+	h.checksums = decodeSums(rest, sums)
 	rest = rest[4*sums:]
 	h.key = string(rest[:keyBytes])
 	m.Header = append([]byte{}, rest[keyBytes:]...)
@@ -264,11 +264,11 @@ func (h *objectHead) check() error {
 	switch {
 	case h.meta.Length < 0:
 	case h.fillID != 0: // sliced
-		if h.bodyBytes == 0 && len(h.sums) == 0 && h.sliceBytes > 0 && h.sliceBytes <= sliceMax &&
+		if h.bodyBytes == 0 && len(h.checksums) == 0 && h.sliceBytes > 0 && h.sliceBytes <= sliceMax &&
 			h.sliceBytes%blockBytes == 0 && h.meta.Length/int64(h.sliceBytes) < math.MaxInt32 {
 			return nil
 		}
-	case h.meta.Length > sliceMax || len(h.sums) != blocksOf(h.meta.Length):
+	case h.meta.Length > sliceMax || len(h.checksums) != blocksOf(h.meta.Length):
 	case h.flags&flagExternalBody != 0:
 		if h.bodyBytes == 0 {
 			return nil
@@ -294,7 +294,7 @@ func decodeSlice(p recordPrefix, rest []byte) (*sliceHead, error) {
 	if sums != blocksOf(int64(p.bodyBytes)) || len(rest) != 4*sums {
 		return nil, errNoRecord
 	}
-	h.sums = decodeSums(rest, sums)
+	h.checksums = decodeSums(rest, sums)
 	return h, nil
 }
 

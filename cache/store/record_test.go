@@ -19,8 +19,8 @@ func TestRecordRoundTrip(t *testing.T) {
 	body := testBody(1, 200_000)
 	for name, h := range map[string]objectHead{
 		"empty":     {key: "k", meta: Meta{Header: []byte{}}},
-		"body":      {key: "https://example.org/", meta: testMeta(3, len(body)), sums: checksums(nil, body)},
-		"elsewhere": {key: "k", meta: testMeta(3, len(body)), sums: checksums(nil, body), bodyAddress: 1<<40 + 512, recordPrefix: recordPrefix{flags: flagExternalBody}},
+		"body":      {key: "https://example.org/", meta: testMeta(3, len(body)), checksums: checksums(nil, body)},
+		"elsewhere": {key: "k", meta: testMeta(3, len(body)), checksums: checksums(nil, body), bodyAddress: 1<<40 + 512, recordPrefix: recordPrefix{flags: flagExternalBody}},
 		"sliced":    {key: "k", meta: testMeta(3, 10<<20), fillID: 99, sliceBytes: 1 << 20},
 		"largest": {key: strings.Repeat("k", keyMax), meta: Meta{Header: make([]byte, HeaderMax), Groups: groups,
 			Stored: -1, FreshUntil: 1<<63 - 1, KeepUntil: -1 << 63, Order: 1<<64 - 1}},
@@ -60,7 +60,7 @@ func TestRecordRoundTrip(t *testing.T) {
 
 // Flipping any bit of a head makes the record invalid.
 func TestRecordBitFlips(t *testing.T) {
-	h := &objectHead{key: "key", meta: testMeta(3, 100), sums: checksums(nil, testBody(3, 100)), recordPrefix: recordPrefix{bodyBytes: 100}}
+	h := &objectHead{key: "key", meta: testMeta(3, 100), checksums: checksums(nil, testBody(3, 100)), recordPrefix: recordPrefix{bodyBytes: 100}}
 	head, err := encodeObject(h)
 	if err != nil {
 		t.Fatal(err)
@@ -123,11 +123,11 @@ func repairHeadChecksum(b []byte) {
 }
 
 func FuzzRecord(f *testing.F) {
-	object, _ := encodeObject(&objectHead{key: "key", meta: testMeta(3, 100), sums: checksums(nil, testBody(3, 100)), recordPrefix: recordPrefix{bodyBytes: 100}})
+	object, _ := encodeObject(&objectHead{key: "key", meta: testMeta(3, 100), checksums: checksums(nil, testBody(3, 100)), recordPrefix: recordPrefix{bodyBytes: 100}})
 	manifest, _ := encodeObject(&objectHead{key: "key", meta: testMeta(3, 10<<20), fillID: 99, sliceBytes: 1 << 20})
 	f.Add(object)
 	f.Add(manifest)
-	f.Add(encodeSlice(&sliceHead{fillID: 1, keyFingerprint: 2, number: 3, sums: []uint32{4}, recordPrefix: recordPrefix{bodyBytes: 5}}))
+	f.Add(encodeSlice(&sliceHead{fillID: 1, keyFingerprint: 2, number: 3, checksums: []uint32{4}, recordPrefix: recordPrefix{bodyBytes: 5}}))
 	f.Add(encodeRemovals([]removal{{1, 2}, {3, 4}}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		repairHeadChecksum(b)
@@ -145,7 +145,7 @@ func FuzzRecord(f *testing.F) {
 				t.Fatal("encodes to other bytes")
 			}
 		}
-		if h, err := decodeSlice(p, rest); err == nil && len(h.sums) != blocksOf(int64(h.bodyBytes)) {
+		if h, err := decodeSlice(p, rest); err == nil && len(h.checksums) != blocksOf(int64(h.bodyBytes)) {
 			t.Fatal("checksums do not fit the body")
 		}
 		if removals, err := decodeRemovals(p, rest); err == nil && len(removals) > removalsMax {

@@ -42,10 +42,10 @@ type segment struct {
 	verifiedRanges verifiedSpans
 	// readAhead is set once the kernel has read ahead in the file. Even a read of cached pages may then
 	// start further reads, and wait if the device's queue is full.
-	readAhead atomic.Bool
+	hadReadAhead atomic.Bool
 
 	mu             sync.Mutex
-	created        bool // the file has been created
+	fileCreated    bool // the file has been created
 	file           file // nil while closed
 	refs           int
 	evicted        bool
@@ -267,7 +267,7 @@ func (s *segment) fileForWriting() (file, error) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.file, s.created = f, true
+	s.file, s.fileCreated = f, true
 	s.files.open.Add(1)
 	return f, nil
 }
@@ -276,7 +276,7 @@ func (s *segment) fileForWriting() (file, error) {
 func (s *segment) isCreated() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.created
+	return s.fileCreated
 }
 
 // append adds bytes to the end of the segment. The caller holds the volume's mu.

@@ -73,11 +73,11 @@ type smallClass struct {
 
 // A span is a page slot divided into equal slots. Its class's mutex guards it.
 type span struct {
-	class  *smallClass
-	slot   *pageSlot
-	owners []*object // indexed by slot; nil if the slot is free
-	free   []uint16
-	pos    int // index in class.partial, or -1 if the span is full
+	class             *smallClass
+	slot              *pageSlot
+	owners            []*object // indexed by slot; nil if the slot is free
+	freeSlots         []uint16
+	partialSpansIndex int // index in class.partial, or -1 if the span is full
 }
 
 // A block is memory for one body; the zero block holds none.
@@ -137,12 +137,12 @@ func (c *smallClass) take(s *slabs, owner *object) (block, bool) {
 		return block{}, false
 	}
 	sp := c.partialSpans[len(c.partialSpans)-1]
-	i := sp.free[len(sp.free)-1]
-	sp.free = sp.free[:len(sp.free)-1]
+	i := sp.freeSlots[len(sp.freeSlots)-1]
+	sp.freeSlots = sp.freeSlots[:len(sp.freeSlots)-1]
 	sp.owners[i] = owner
-	if len(sp.free) == 0 {
+	if len(sp.freeSlots) == 0 {
 		c.partialSpans = c.partialSpans[:len(c.partialSpans)-1]
-		sp.pos = -1
+		sp.partialSpansIndex = -1
 	}
 	s.freeSpanBytes.Add(-int64(c.bytes))
 	at := int(i) * c.bytes
@@ -152,14 +152,14 @@ func (c *smallClass) take(s *slabs, owner *object) (block, bool) {
 // add turns a page slot into a span. All its pages must already be charged.
 func (c *smallClass) add(s *slabs, slot *pageSlot) {
 	n := spanBytes / c.bytes
-	sp := &span{class: c, slot: slot, owners: make([]*object, n), free: make([]uint16, n)}
-	for i := range sp.free {
-		sp.free[i] = uint16(n - 1 - i)
+	sp := &span{class: c, slot: slot, owners: make([]*object, n), freeSlots: make([]uint16, n)}
+	for i := range sp.freeSlots {
+		sp.freeSlots[i] = uint16(n - 1 - i)
 	}
 	s.freeSpanBytes.Add(int64(n * c.bytes))
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	sp.pos = len(c.partialSpans)
+	sp.partialSpansIndex = len(c.partialSpans)
 	c.partialSpans = append(c.partialSpans, sp)
 }
 
@@ -168,17 +168,17 @@ func (c *smallClass) free(s *slabs, b block) {
 	sp := b.span
 	c.mu.Lock()
 	sp.owners[b.index] = nil
-	sp.free = append(sp.free, b.index)
+	sp.freeSlots = append(sp.freeSlots, b.index)
 	s.freeSpanBytes.Add(int64(c.bytes))
-	if sp.pos < 0 {
-		sp.pos = len(c.partialSpans)
+	if sp.partialSpansIndex < 0 {
+		sp.partialSpansIndex = len(c.partialSpans)
 		c.partialSpans = append(c.partialSpans, sp)
 	}
-	empty := len(sp.free) == len(sp.owners)
+	empty := len(sp.freeSlots) == len(sp.owners)
 	if empty {
 		last := c.partialSpans[len(c.partialSpans)-1]
-		c.partialSpans[sp.pos] = last
-		last.pos = sp.pos
+		c.partialSpans[sp.partialSpansIndex] = last
+		last.partialSpansIndex = sp.partialSpansIndex
 		c.partialSpans = c.partialSpans[:len(c.partialSpans)-1]
 		s.freeSpanBytes.Add(-int64(len(sp.owners) * c.bytes))
 	}
@@ -289,7 +289,7 @@ func (s *slabs) free(b block) {
 
 // trim returns the pages of one warm slot to the kernel. It returns the bytes freed, or 0 if no slot is
 // warm.
-func (s *slabs) trim() int64 {
+func (s *slabs) releaseOneFreeSlot() int64 {
 	if s.freeResidentBytes.Load() == 0 {
 		return 0
 	}
@@ -344,7 +344,7 @@ func (s *slabs) emptiestSpanOwners() []*object {
 		c := &s.smallSizeClasses[i]
 		c.mu.Lock()
 		for _, sp := range c.partialSpans[:min(len(c.partialSpans), 4)] {
-			if free := len(sp.free) * 1024 / len(sp.owners); free > bestFree {
+			if free := len(sp.freeSlots) * 1024 / len(sp.owners); free > bestFree {
 				best, bestFree = append(best[:0], sp.owners...), free
 			}
 		}

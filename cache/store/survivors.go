@@ -32,7 +32,7 @@ type survivorList struct {
 	// cleanShutdown is set if the last shutdown wrote the list, after a sync. A listed record that is
 	// missing then indicates damage.
 	cleanShutdown bool
-	end           uint64   // the position of the next record
+	nextPosition  uint64   // the position of the next record
 	positions     []uint64 // sorted positions of the live records before end
 }
 
@@ -58,7 +58,7 @@ func readSurvivors(fsys filesystem, dir string, f formatFile) (survivorList, err
 	if len(all) < 4 || all[0] != f.id {
 		return survivorList{}, nil
 	}
-	s := survivorList{valid: true, order: all[1], cleanShutdown: all[2] != 0 && all[2] == f.boot, end: all[3], positions: all[4:]}
+	s := survivorList{valid: true, order: all[1], cleanShutdown: all[2] != 0 && all[2] == f.boot, nextPosition: all[3], positions: all[4:]}
 	for i := 1; i < len(s.positions); i++ {
 		s.positions[i] += s.positions[i-1]
 	}
@@ -75,7 +75,7 @@ func (s survivorList) forSegment(id uint64) survivorList {
 
 func (s survivorList) allows(position uint64) bool {
 	_, listed := slices.BinarySearch(s.positions, position)
-	return listed || position >= s.end
+	return listed || position >= s.nextPosition
 }
 
 // checkSegment returns an error if a segment has lost records since a clean shutdown. After a crash,
@@ -87,7 +87,7 @@ func (s survivorList) checkSegment(l loadedSegment) error {
 	s = s.forSegment(l.seg.id)
 	missing := len(s.positions)
 	for _, e := range l.entries {
-		if at := positionOf(l.seg.id, e.unit()); at < s.end && s.allows(at) {
+		if at := positionOf(l.seg.id, e.unit()); at < s.nextPosition && s.allows(at) {
 			missing--
 		}
 	}
@@ -104,7 +104,7 @@ func (v *volume) saveSurvivors(order uint64, stopped bool) error {
 	v.saveMu.Lock()
 	defer v.saveMu.Unlock()
 	v.sweptOrder = max(v.sweptOrder, order)
-	if !v.survivorsFormat.present {
+	if !v.survivorsFormat.hasClaim {
 		return nil
 	}
 	// If the path now leads to another directory, write nothing. Claim empties the original one if its

@@ -172,7 +172,7 @@ func damageEveryFile(t *testing.T, seed uint64) {
 			}
 			mustPut(t, b.disk, keyOf(b.disk, i), uint64(i+1)<<32, size)
 		}
-		waitUntil(t, "all is written", b.disk.idle)
+		waitUntil(t, "all is written", b.disk.allWritten)
 	}
 	fill(0, objects)
 	older := readFiles(t, b.dir)
@@ -248,7 +248,7 @@ func TestKillKeepsAllObjects(t *testing.T) {
 		t.Fatal(err)
 	}
 	fillDisk(t, r.Disk, objects/2, objects, 3000)
-	waitUntil(t, "all is written", r.idle)
+	waitUntil(t, "all is written", r.allWritten)
 	for boot := uint64(2); boot <= 3; boot++ {
 		fs.kill()
 		r.stopWithoutClose()
@@ -296,7 +296,7 @@ func TestLostPositionsAreNotReused(t *testing.T) {
 		}
 		b = startTiered(t, osFS{}, 2, 0, b.dir)
 		fillDisk(t, b.disk, 100, 110, 700)
-		waitUntil(t, "all is written", b.disk.idle)
+		waitUntil(t, "all is written", b.disk.allWritten)
 		b = b.crashCopy(t)
 		for i := 100; i < 110; i++ {
 			wantTag(t, b.disk, keyOf(b.disk, i), uint64(i+1)<<32)
@@ -341,7 +341,7 @@ func TestSweepWithReadErrors(t *testing.T) {
 		fs := newFaultFS(rand.New(rand.NewPCG(1, 1)))
 		b := startTiered(t, fs, 1, 0, t.TempDir())
 		fillDisk(t, b.disk, 0, 60, 10_000)
-		waitUntil(t, "all is written", b.disk.idle)
+		waitUntil(t, "all is written", b.disk.allWritten)
 		fs.inject(failOps(syscall.EIO, segmentName(1), "read"))
 		if err := b.sweepByKind(t); !errors.Is(err, syscall.EIO) || b.Stats().Disk.Directories[0].Objects != 60 {
 			t.Errorf("%d objects are left: %v", b.Stats().Disk.Directories[0].Objects, err)
@@ -363,7 +363,7 @@ func TestSweepCannotSaveSurvivors(t *testing.T) {
 	fs := newFaultFS(rand.New(rand.NewPCG(1, 1)))
 	b := startTiered(t, fs, 1, 0, t.TempDir())
 	fillDisk(t, b.disk, 0, 9, 100)
-	waitUntil(t, "all is written", b.disk.idle)
+	waitUntil(t, "all is written", b.disk.allWritten)
 	fs.inject(failOps(syscall.ENOSPC, survivorListFileName, "write"))
 	sweep := func() error {
 		return b.Sweep(t.Context(), Sweep{Memory: metaOnly(keepAll), Disk: keepAll, Order: 1 << 60})

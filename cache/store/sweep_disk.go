@@ -169,7 +169,7 @@ func (v *volume) throttleSweep(p *throttle) error {
 
 // sweepLoad brings a head into the page cache.
 func (v *volume) sweepLoad(p *throttle, head extent, dense bool) error {
-	if head.cached() {
+	if head.inPageCache() {
 		return nil
 	}
 	if err := p.pause(); err != nil {

@@ -20,7 +20,7 @@ func openBeforeReclaim(t *testing.T) (b *tieredFixture, fs *faultFS, cold, hot K
 	b.disk.touch(hot.Hash)
 	b.disk.touch(hot.Hash)
 	b.disk.sealOpen(t)
-	waitUntil(t, "all is written", b.disk.idle)
+	waitUntil(t, "all is written", b.disk.allWritten)
 	return b, fs, cold, hot
 }
 

@@ -168,7 +168,7 @@ func TestSweep(t *testing.T) {
 	if len(inMemory) != 3 || len(onDisk) != 3 { // memory: gone, stale, gone memory; disk: small, gone large, large
 		t.Errorf("in memory %q, on disk %q", inMemory, onDisk)
 	}
-	waitUntil(t, "the new header is written", b.disk.idle)
+	waitUntil(t, "the new header is written", b.disk.allWritten)
 	for when, at := range map[string]*tieredFixture{"now": b, "after a crash": b.crashCopy(t)} {
 		for key, want := range map[string]bool{"gone": false, "small": true, "stale": true, "gone large": false, "large": true, "gone memory": false} {
 			if at.has(key) != want || at.Has(at.Hasher().Key(key)) != want {

@@ -111,8 +111,8 @@ func (t *Tiered) LookupFile(key Key, limit int64) (Stored, bool) {
 	}
 	sh := t.memory.index.shard(key.Hash)
 	sh.fills.Add(1) // so that the request is not counted as a memory hit
-	t.memory.tick(sh)
-	t.memory.sample(sh, key.Hash.Lo)
+	t.memory.advanceRequestClock(sh)
+	t.memory.sampleAccess(sh, key.Hash.Lo)
 	return s, true
 }
 
@@ -300,7 +300,7 @@ func (t *Tiered) writeCopy(o *object, version uint64) (done bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	record.inMemory = true
+	record.alsoInMemory = true
 	stripe := t.stripe(o.hash)
 	err = v.retryWhileFull(new(fillSpaceTimeout), func(mayWait bool) error {
 		stripe.mu.Lock()
