@@ -84,15 +84,15 @@ type Tier struct {
 }
 
 // health always responds with 200, to show that the process is alive.
-func (s *Server) health(w http.ResponseWriter, _ *http.Request) {
+func (s *Server) serveHealth(w http.ResponseWriter, _ *http.Request) {
 	writeJSON(w, http.StatusOK, struct {
 		Alive bool `json:"alive"`
 	}{true})
 }
 
 // ready responds with 200 if the node is ready for traffic, and otherwise with 503 and the reasons.
-func (s *Server) ready(w http.ResponseWriter, _ *http.Request) {
-	reasons := s.src.NotReadyReasons()
+func (s *Server) serveReadiness(w http.ResponseWriter, _ *http.Request) {
+	reasons := s.sources.NotReadyReasons()
 	status := http.StatusOK
 	if len(reasons) > 0 {
 		status = http.StatusServiceUnavailable
@@ -111,22 +111,22 @@ type drainResult struct {
 }
 
 // drain returns a handler that drains or undrains the node and responds with its new readiness.
-func (s *Server) drain(on bool) http.HandlerFunc {
+func (s *Server) drainHandler(on bool) http.HandlerFunc {
 	action := "undrain"
 	if on {
 		action = "drain"
 	}
 	return func(w http.ResponseWriter, r *http.Request) {
 		c := credentialOf(r)
-		if err := s.src.Drain(on); err != nil {
+		if err := s.sources.Drain(on); err != nil {
 			s.audit.record(c, r, action, http.StatusConflict, err.Error())
 			writeProblem(w, http.StatusConflict, err.Error())
 			return
 		}
 		s.audit.record(c, r, action, http.StatusOK, "done")
-		reasons := s.src.NotReadyReasons()
+		reasons := s.sources.NotReadyReasons()
 		result := drainResult{readiness: readiness{len(reasons) == 0, reasons}}
-		if sites := s.src.Sites(); on && sites != nil {
+		if sites := s.sources.Sites(); on && sites != nil {
 			result.Warnings = sites.LastCopyWarnings(r.Context())
 		}
 		writeJSON(w, http.StatusOK, result)
@@ -136,8 +136,8 @@ func (s *Server) drain(on bool) http.HandlerFunc {
 func (s *Server) releaseFence(w http.ResponseWriter, r *http.Request) {
 	c := credentialOf(r)
 	err := errNoFence
-	if s.src.ReleaseFence != nil {
-		err = s.src.ReleaseFence()
+	if s.sources.ReleaseFence != nil {
+		err = s.sources.ReleaseFence()
 	}
 	if err != nil {
 		s.audit.record(c, r, "release", http.StatusConflict, err.Error())
@@ -145,25 +145,25 @@ func (s *Server) releaseFence(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	s.audit.record(c, r, "release", http.StatusOK, "done")
-	reasons := s.src.NotReadyReasons()
+	reasons := s.sources.NotReadyReasons()
 	writeJSON(w, http.StatusOK, readiness{len(reasons) == 0, reasons})
 }
 
 var errNoFence = errors.New("the node is not fenced")
 
 func (s *Server) status(w http.ResponseWriter, r *http.Request) {
-	st := s.src.Status()
-	st.NotReady = append([]string{}, s.src.NotReadyReasons()...)
-	st.Problems = s.src.Problems(r.Context())
+	st := s.sources.Status()
+	st.NotReady = append([]string{}, s.sources.NotReadyReasons()...)
+	st.Problems = s.sources.Problems(r.Context())
 	st.UptimeSeconds = int64(time.Since(st.Started).Seconds())
 	writeJSON(w, http.StatusOK, st)
 }
 
 // config streams the configuration, which is many megabytes with ten thousand hosts.
-func (s *Server) config(w http.ResponseWriter, _ *http.Request) {
+func (s *Server) serveConfig(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
 	out := &trackingWriter{Writer: w}
-	if err := s.src.Config(out); err != nil {
+	if err := s.sources.Config(out); err != nil {
 		s.log.Error("admin: cannot render the configuration", "err", err)
 		if out.written {
 			panic(http.ErrAbortHandler) // so that the client sees that the response is truncated
@@ -186,13 +186,13 @@ func (b *trackingWriter) Write(p []byte) (int, error) {
 // locate responds with the nodes that DNS selects for a client.
 func (s *Server) locate(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
-	found, err := s.src.Locate(query.Get("address"), query.Get("name"))
+	found, err := s.sources.Locate(query.Get("address"), query.Get("name"))
 	writeLocateResult(w, found, err)
 }
 
 // locateCountries responds with the PoP of every country.
 func (s *Server) locateCountries(w http.ResponseWriter, r *http.Request) {
-	world, err := s.src.PoPsByCountry(r.Context(), r.URL.Query().Get("name"))
+	world, err := s.sources.PoPsByCountry(r.Context(), r.URL.Query().Get("name"))
 	writeLocateResult(w, world, err)
 }
 
@@ -214,11 +214,11 @@ func writeLocateResult(w http.ResponseWriter, found any, err error) {
 // all errors, and the old configuration stays active.
 func (s *Server) reload(w http.ResponseWriter, r *http.Request) {
 	c := credentialOf(r)
-	if err := s.src.Reload(r.Context()); err != nil {
+	if err := s.sources.Reload(r.Context()); err != nil {
 		s.audit.record(c, r, "reload", http.StatusUnprocessableEntity, err.Error())
 		writeProblem(w, http.StatusUnprocessableEntity, err.Error())
 		return
 	}
 	s.audit.record(c, r, "reload", http.StatusOK, "in force")
-	writeJSON(w, http.StatusOK, s.src.Status().Config)
+	writeJSON(w, http.StatusOK, s.sources.Status().Config)
 }

@@ -41,15 +41,15 @@ type auditLine struct {
 // auditLog appends to the audit file. It opens the file for each line, because writes are rare and the
 // file may be moved at any time.
 type auditLog struct {
-	mu       sync.Mutex
-	path     string
-	bytesMax int64
-	log      *slog.Logger
-	errors   *atomic.Uint64
+	mu          sync.Mutex
+	path        string
+	bytesMax    int64
+	log         *slog.Logger
+	writeErrors *atomic.Uint64
 }
 
 func newAuditLog(dataDir string, log *slog.Logger, errors *atomic.Uint64) *auditLog {
-	return &auditLog{path: filepath.Join(dataDir, AuditFile), bytesMax: auditFileBytesMax, log: log, errors: errors}
+	return &auditLog{path: filepath.Join(dataDir, AuditFile), bytesMax: auditFileBytesMax, log: log, writeErrors: errors}
 }
 
 // record writes a line for a request that was authenticated as c.
@@ -58,7 +58,7 @@ func (a *auditLog) record(c *credential, r *http.Request, action string, status 
 	a.log.Info("admin: token used", "token", line.Token, "client", line.Client, "method", line.Method, "path", line.Path,
 		"what", line.What, "status", line.Status, "result", line.Result)
 	if err := a.write(line); err != nil {
-		a.errors.Add(1)
+		a.writeErrors.Add(1)
 		a.log.Error("admin: cannot write the audit log", "err", err)
 	}
 }

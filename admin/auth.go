@@ -134,8 +134,8 @@ func (s *Server) missingScopeMessage(c *credential, anyOf ...Scope) string {
 		return text
 	case len(c.hosts) > 0:
 		return fmt.Sprintf("%s, and is limited to hosts: create another with edge token new NAME --scope %s", text, anyOf[0])
-	case s.src.ScopesPosition != nil:
-		return fmt.Sprintf("%s: add %q to its scopes at %s", text, anyOf[0], s.src.ScopesPosition(c.name))
+	case s.sources.ScopesPosition != nil:
+		return fmt.Sprintf("%s: add %q to its scopes at %s", text, anyOf[0], s.sources.ScopesPosition(c.name))
 	}
 	return text
 }
@@ -150,7 +150,7 @@ func (s *Server) forbid(w http.ResponseWriter, wanted []Scope, detail string) {
 // chargeRateLimit charges cost to the token's rate limit. If that would exceed the limit, it responds
 // with 429 and returns false.
 func (s *Server) chargeRateLimit(w http.ResponseWriter, c *credential, cost int) bool {
-	wait := c.usage.take(cost, time.Now())
+	wait := c.usage.consumeRateLimit(cost, time.Now())
 	if wait > 0 {
 		s.stats.TokenLimited.Add(1)
 		setRetryAfter(w, wait)

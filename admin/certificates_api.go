@@ -33,7 +33,7 @@ func (s *Server) certificateEndpoints() []endpoint {
 
 func (s *Server) withCertificates(handle func(http.ResponseWriter, *http.Request, Certificates)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if all := s.src.Certificates(); all != nil {
+		if all := s.sources.Certificates(); all != nil {
 			handle(w, r, all)
 			return
 		}

@@ -24,11 +24,11 @@ var errSyntax = errors.New("the body is not a single JSON object")
 // purgeBody is the decoded body of POST /v1/purges.
 type purgeBody struct {
 	purge.Request
-	dryRun       bool
-	indexes      []int    // each target's index in the client's list, which may have duplicates
-	targetFields []string // the JSON fields that select targets
-	errs         FieldErrors
-	omittedErrs  int // errors beyond fieldErrorsMax
+	dryRun          bool
+	originalIndexes []int    // each target's index in the client's list, which may have duplicates
+	targetFields    []string // the JSON fields that select targets
+	errs            FieldErrors
+	omittedErrs     int // errors beyond fieldErrorsMax
 }
 
 // decodePurge decodes a purge request. Its error either wraps errSyntax or is a FieldErrors.
@@ -118,7 +118,7 @@ func (p *purgeBody) decodeTargets(field string, kind purge.Kind, raw json.RawMes
 		return
 	}
 	p.Kind = kind
-	p.Targets, p.indexes = make([]purge.Target, 0, len(list)), nil
+	p.Targets, p.originalIndexes = make([]purge.Target, 0, len(list)), nil
 	seen := make(map[purge.Target]bool, len(list))
 	for i, element := range list {
 		path := fmt.Sprintf("%s[%d]", field, i)
@@ -134,7 +134,7 @@ func (p *purgeBody) decodeTargets(field string, kind purge.Kind, raw json.RawMes
 		}
 		if !seen[target] {
 			seen[target] = true
-			p.Targets, p.indexes = append(p.Targets, target), append(p.indexes, i)
+			p.Targets, p.originalIndexes = append(p.Targets, target), append(p.originalIndexes, i)
 		}
 	}
 }
@@ -182,8 +182,8 @@ func (p *purgeBody) decodeGroups(raw json.RawMessage) {
 
 // targetPath returns the JSON path of a target in the client's request, such as urls[3].
 func (p *purgeBody) targetPath(field string, target int) string {
-	if target < len(p.indexes) {
-		return fmt.Sprintf("%s[%d]", field, p.indexes[target])
+	if target < len(p.originalIndexes) {
+		return fmt.Sprintf("%s[%d]", field, p.originalIndexes[target])
 	}
 	return field
 }

@@ -36,15 +36,15 @@ func (s *Server) endpoints() []endpoint {
 	config := []Scope{ScopeConfig}
 	drain := []Scope{ScopeDrain}
 	dns := []Scope{ScopeDNS}
-	metrics := promhttp.HandlerFor(newRegistry(s.src.Samples), promhttp.HandlerOpts{
+	metrics := promhttp.HandlerFor(newRegistry(s.sources.Samples), promhttp.HandlerOpts{
 		ErrorLog:            slog.NewLogLogger(s.log.Handler(), slog.LevelError),
 		MaxRequestsInFlight: scrapesMax,
 	}).ServeHTTP
 	return append([]endpoint{
-		{method: "GET", path: "/healthz", public: true, handle: s.health},
-		{method: "GET", path: "/readyz", public: true, handle: s.ready},
-		{method: "GET", path: "/{$}", public: true, handle: s.page},
-		{method: "GET", path: "/page/{file}", public: true, handle: s.page},
+		{method: "GET", path: "/healthz", public: true, handle: s.serveHealth},
+		{method: "GET", path: "/readyz", public: true, handle: s.serveReadiness},
+		{method: "GET", path: "/{$}", public: true, handle: s.servePage},
+		{method: "GET", path: "/page/{file}", public: true, handle: s.servePage},
 		{method: "GET", path: "/v1/me", scopes: []Scope{ScopeRead, ScopeRequests, ScopePurge, ScopePurgeAll}, handle: s.currentToken},
 		{method: "GET", path: "/v1/live", scopes: read, handle: s.watchOverview},
 		{method: "GET", path: "/v1/tail", scopes: []Scope{ScopeRequests}, handle: s.tail},
@@ -62,10 +62,10 @@ func (s *Server) endpoints() []endpoint {
 		{method: "GET", path: "/v1/dns/txt", scopes: dns, handle: s.listTXT},
 		{method: "PUT", path: "/v1/dns/txt/{name}", scopes: dns, handle: s.putTXT},
 		{method: "DELETE", path: "/v1/dns/txt/{name}", scopes: dns, handle: s.deleteTXT},
-		{method: "GET", path: "/v1/config", scopes: read, handle: s.config},
+		{method: "GET", path: "/v1/config", scopes: read, handle: s.serveConfig},
 		{method: "POST", path: "/v1/reload", scopes: config, handle: s.reload},
-		{method: "POST", path: "/v1/drain", scopes: drain, handle: s.drain(true)},
-		{method: "POST", path: "/v1/undrain", scopes: drain, handle: s.drain(false)},
+		{method: "POST", path: "/v1/drain", scopes: drain, handle: s.drainHandler(true)},
+		{method: "POST", path: "/v1/undrain", scopes: drain, handle: s.drainHandler(false)},
 		{method: "POST", path: "/v1/release", scopes: drain, handle: s.releaseFence},
 		{method: "GET", path: "/v1/tokens", scopes: config, handle: s.listTokens},
 		{method: "DELETE", path: "/v1/tokens/{name}", scopes: config, handle: s.revokeToken},

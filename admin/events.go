@@ -26,7 +26,7 @@ const (
 // watchPurges streams receipts until the client disconnects or falls behind, or its token becomes
 // invalid. A client that reconnects with Last-Event-ID first receives the purges that it missed.
 func (s *Server) watchPurges(w http.ResponseWriter, r *http.Request) {
-	if purges := s.purges(w); purges != nil {
+	if purges := s.purgesOrError(w); purges != nil {
 		s.jobStreamLimit.serve(w, r, func(out *eventStream) { s.sendPurges(out, r, purges) })
 	}
 }
@@ -51,11 +51,11 @@ func (l *streamLimit) serve(w http.ResponseWriter, r *http.Request, send func(*e
 	}
 	l.openStreams.Add(1)
 	defer l.openStreams.Add(-1)
-	out := &eventStream{w: w, control: http.NewResponseController(w), cred: credentialOf(r)}
+	out := &eventStream{w: w, responseController: http.NewResponseController(w), cred: credentialOf(r)}
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("X-Accel-Buffering", "no") // disables buffering in an nginx proxy
 	// The listener's read timeout would cancel the request. Test recorders do not support deadlines.
-	_ = out.control.SetReadDeadline(time.Time{})
+	_ = out.responseController.SetReadDeadline(time.Time{})
 	if r.Method != http.MethodHead {
 		send(out)
 	}
@@ -97,19 +97,19 @@ func (s *Server) reauthorize(old *credential, now time.Time, anyOf ...Scope) *cr
 
 // eventStream writes server-sent events, with a timeout for each write.
 type eventStream struct {
-	w       http.ResponseWriter
-	control *http.ResponseController
-	cred    *credential
+	w                  http.ResponseWriter
+	responseController *http.ResponseController
+	cred               *credential
 }
 
 func (o *eventStream) write(text string) bool {
 	// Replace the listener's write timeout, which covers the whole response. Test recorders do not
 	// support deadlines.
-	_ = o.control.SetWriteDeadline(time.Now().Add(eventWriteTimeout))
+	_ = o.responseController.SetWriteDeadline(time.Now().Add(eventWriteTimeout))
 	if _, err := o.w.Write([]byte(text)); err != nil {
 		return false
 	}
-	return o.control.Flush() == nil
+	return o.responseController.Flush() == nil
 }
 
 // sendReceipt sends receipt if the token may see it. It returns false if the stream has failed.

@@ -32,18 +32,18 @@ func Preflight(cfg Config, dataDir string, sockets *listen.Sockets) error {
 // HandOver leaves new connections to another process that has the same socket, and gives
 // requests in flight a moment to finish before Run cancels them.
 func (s *Server) HandOver() {
-	if s.limiter == nil {
+	if s.connLimiter == nil {
 		return
 	}
-	_ = s.limiter.Close() // it stays open in the other process
+	_ = s.connLimiter.Close() // it stays open in the other process
 	s.http.SetKeepAlivesEnabled(false)
 	for end := time.Now().Add(handoverGrace); time.Now().Before(end); {
 		<-time.After(handoverPollInterval)
-		if s.limiter.idle() {
+		if s.connLimiter.hasNoConns() {
 			return
 		}
 	}
-	s.limiter.closeUnused()
+	s.connLimiter.closeUnused()
 }
 
 // closeUnused closes the connections without an authenticated request. Shutdown would wait
@@ -58,7 +58,7 @@ func (l *limitListener) closeUnused() {
 	}
 }
 
-func (l *limitListener) idle() bool {
+func (l *limitListener) hasNoConns() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.conns) == 0

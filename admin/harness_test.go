@@ -42,7 +42,7 @@ type fakeNode struct {
 	certs                Certificates
 	announcedRevocations []string // hashes passed to Sources.AnnounceRevocation
 	announceErr          error
-	txt                  *txtStoreFake // nil if the node has no DNS
+	txtStore             *txtStoreFake // nil if the node has no DNS
 }
 
 func (n *fakeNode) sources(data string) Sources {
@@ -94,10 +94,10 @@ func (n *fakeNode) sources(data string) Sources {
 			return r.World(name)
 		},
 		TXTRecords: func() TXTStore {
-			if n.txt == nil {
+			if n.txtStore == nil {
 				return nil
 			}
-			return n.txt
+			return n.txtStore
 		},
 		Drain: func(drain bool) error {
 			if n.drainErr != nil {
@@ -352,7 +352,7 @@ func (a testRequest) build() *http.Request {
 func (s *Server) do(a testRequest) *httptest.ResponseRecorder {
 	r := a.build()
 	w := s.serve(r)
-	contract.check(r, strings.TrimPrefix(a.body, "\ufeff"), w)
+	contract.recordIfInvalid(r, strings.TrimPrefix(a.body, "\ufeff"), w)
 	return w
 }
 

@@ -27,7 +27,7 @@ type limitListener struct {
 type trackedConn struct {
 	net.Conn
 	listener       *limitListener
-	network        netip.Addr
+	clientNetwork  netip.Addr
 	activeRequests int // authenticated requests in flight; guarded by listener.mu
 }
 
@@ -37,7 +37,7 @@ func (l *limitListener) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		c := &trackedConn{Conn: conn, listener: l, network: clientNetwork(conn.RemoteAddr())}
+		c := &trackedConn{Conn: conn, listener: l, clientNetwork: clientNetwork(conn.RemoteAddr())}
 		evicted := l.add(c)
 		if evicted != nil {
 			l.refusedConns.Add(1)
@@ -70,11 +70,11 @@ func (l *limitListener) evictionCandidate() (found *trackedConn) {
 	count := map[netip.Addr]int{}
 	for _, c := range l.conns {
 		if c.activeRequests == 0 {
-			count[c.network]++
+			count[c.clientNetwork]++
 		}
 	}
 	for _, c := range l.conns {
-		if c.activeRequests == 0 && (found == nil || count[c.network] > count[found.network]) {
+		if c.activeRequests == 0 && (found == nil || count[c.clientNetwork] > count[found.clientNetwork]) {
 			found = c
 		}
 	}

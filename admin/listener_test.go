@@ -80,7 +80,7 @@ func TestIdleConnectionsDoNotBlockClients(t *testing.T) {
 
 func TestEvictsFromNetworkWithMostConnections(t *testing.T) {
 	conn := func(l *limitListener, addr string) *trackedConn {
-		return &trackedConn{listener: l, network: clientNetwork(net.TCPAddrFromAddrPort(netip.AddrPortFrom(netip.MustParseAddr(addr), 1)))}
+		return &trackedConn{listener: l, clientNetwork: clientNetwork(net.TCPAddrFromAddrPort(netip.AddrPortFrom(netip.MustParseAddr(addr), 1)))}
 	}
 	l := &limitListener{}
 	quiet := conn(l, "192.0.2.1")

@@ -92,7 +92,7 @@ type ClusterStatus struct {
 const nodeChangeBytesMax = 4 << 10
 
 func (s *Server) listNodes(w http.ResponseWriter, _ *http.Request) {
-	list := s.src.Nodes()
+	list := s.sources.Nodes()
 	list.Nodes = append([]Node{}, list.Nodes...)
 	writeJSON(w, http.StatusOK, list)
 }
@@ -114,7 +114,7 @@ func (s *Server) changeNodes(w http.ResponseWriter, r *http.Request) {
 	}
 	change.By = c.name
 	action := fmt.Sprintf("nodes %.20q %.80q", change.Action, change.Target)
-	if err := s.src.ChangeNode(change); err != nil {
+	if err := s.sources.ChangeNode(change); err != nil {
 		s.audit.record(c, r, action, http.StatusConflict, err.Error())
 		writeProblem(w, http.StatusConflict, err.Error())
 		return

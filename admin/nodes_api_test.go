@@ -58,7 +58,7 @@ func TestTokenRevokedOnAnotherNode(t *testing.T) {
 	if w := s.do(testRequest{path: "/v1/status", authorization: auth}); w.Code != 401 {
 		t.Errorf("after: %d", w.Code)
 	}
-	again, err := openRevocationList(s.src.DataDir)
+	again, err := openRevocationList(s.sources.DataDir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -69,10 +69,10 @@ func TestTokenRevokedOnAnotherNode(t *testing.T) {
 		if err := s.Revoke(wrong, "x", "b"); err == nil {
 			t.Errorf("%q: %v", wrong, err)
 		}
-		if err := os.WriteFile(filepath.Join(s.src.DataDir, "admin.revoked.json"), []byte(`[{"sha256": "`+wrong+`"}]`), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(s.sources.DataDir, "admin.revoked.json"), []byte(`[{"sha256": "`+wrong+`"}]`), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := openRevocationList(s.src.DataDir); err == nil || !strings.Contains(err.Error(), "64 hexadecimal digits") {
+		if _, err := openRevocationList(s.sources.DataDir); err == nil || !strings.Contains(err.Error(), "64 hexadecimal digits") {
 			t.Errorf("%q in the file: %v", wrong, err)
 		}
 	}

@@ -104,7 +104,7 @@ func (c *apiContract) documentedResponses() (all []string) {
 }
 
 // template returns the documented path template that matches path, preferring an exact match.
-func (c *apiContract) template(path string) string {
+func (c *apiContract) pathTemplateFor(path string) string {
 	paths, _ := c.lookup("paths")
 	if _, ok := paths[path]; ok {
 		return path
@@ -120,7 +120,7 @@ func (c *apiContract) template(path string) string {
 }
 
 // check records a violation if the request or response does not match the document.
-func (c *apiContract) check(r *http.Request, body string, w *httptest.ResponseRecorder) {
+func (c *apiContract) recordIfInvalid(r *http.Request, body string, w *httptest.ResponseRecorder) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err := c.verify(r, body, w); err != nil {
@@ -141,7 +141,7 @@ func (c *apiContract) verify(r *http.Request, body string, w *httptest.ResponseR
 		}
 		return nil
 	}
-	method, path := strings.ToLower(r.Method), c.template(r.URL.Path)
+	method, path := strings.ToLower(r.Method), c.pathTemplateFor(r.URL.Path)
 	if method == "head" {
 		method = "get"
 	}

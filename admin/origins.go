@@ -45,11 +45,11 @@ type Origins struct {
 }
 
 func (s *Server) origins(w http.ResponseWriter, _ *http.Request) {
-	if s.src.DNSOnly {
+	if s.sources.DNSOnly {
 		writeProblem(w, http.StatusNotFound, dnsOnlyProblem)
 		return
 	}
-	list := s.src.Origins()
+	list := s.sources.Origins()
 	if list == nil {
 		list = []Origin{}
 	}

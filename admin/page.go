@@ -18,7 +18,7 @@ var pageTypes = map[string]string{".html": "text/html", ".css": "text/css", ".js
 const pageContentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self'; " +
 	"form-action 'none'; base-uri 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 
-func (s *Server) page(w http.ResponseWriter, r *http.Request) {
+func (s *Server) servePage(w http.ResponseWriter, r *http.Request) {
 	name := cmp.Or(r.PathValue("file"), "index.html")
 	content, err := pageFiles.ReadFile("page/" + name)
 	if err != nil {
@@ -46,7 +46,7 @@ type CurrentToken struct {
 
 func (s *Server) currentToken(w http.ResponseWriter, r *http.Request) {
 	c := credentialOf(r)
-	me := CurrentToken{Name: c.name, Scopes: c.scopes, Missing: map[Scope]string{}, DNSOnly: s.src.DNSOnly}
+	me := CurrentToken{Name: c.name, Scopes: c.scopes, Missing: map[Scope]string{}, DNSOnly: s.sources.DNSOnly}
 	for _, scope := range allScopes {
 		if !c.hasAnyScope([]Scope{scope}) {
 			me.Missing[scope] = s.missingScopeMessage(c, scope)

@@ -62,8 +62,8 @@ func (s *Server) postPreload(w http.ResponseWriter, r *http.Request, slots chan 
 }
 
 func (s *Server) startPreload(r *http.Request, c *credential, slots chan struct{}) (job *preload.Job, status int, err error) {
-	preloader := s.src.Preloader()
-	if s.src.DNSOnly {
+	preloader := s.sources.Preloader()
+	if s.sources.DNSOnly {
 		return nil, http.StatusServiceUnavailable, errors.New(dnsOnlyProblem)
 	} else if preloader == nil {
 		return nil, http.StatusServiceUnavailable, errors.New("the node is starting: try again")
@@ -115,7 +115,7 @@ func decodePreload(body io.Reader, q *preload.Request) error {
 
 // visiblePreloads returns a token's own jobs, or all if it has the scope read.
 func (s *Server) visiblePreloads(c *credential) (jobs []*preload.Job) {
-	if preloader := s.src.Preloader(); preloader != nil {
+	if preloader := s.sources.Preloader(); preloader != nil {
 		for _, job := range preloader.Jobs() {
 			if canSeePreload(c, job) {
 				jobs = append(jobs, job)

@@ -30,9 +30,9 @@ func (s *Server) probe(w http.ResponseWriter, r *http.Request) {
 		writeProblem(w, http.StatusBadRequest, err.Error())
 	case parsed.Method != http.MethodGet:
 		writeProblem(w, http.StatusBadRequest, "the method of a probe must be GET")
-	case s.view(w) != nil:
+	case s.viewOrError(w) != nil:
 		ctx, cancel := context.WithTimeout(r.Context(), probeTimeout)
 		defer cancel()
-		writeJSON(w, http.StatusOK, s.src.Probe(ctx, parsed, q.Client))
+		writeJSON(w, http.StatusOK, s.sources.Probe(ctx, parsed, q.Client))
 	}
 }

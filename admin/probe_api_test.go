@@ -12,7 +12,7 @@ import (
 func TestProbe(t *testing.T) {
 	n := &fakeNode{purges: &purgesFake{}}
 	s, token, _ := newTestServer(t, n)
-	s.src.Probe = func(_ context.Context, q view.ParsedQuery, _ netip.Addr) Probe {
+	s.sources.Probe = func(_ context.Context, q view.ParsedQuery, _ netip.Addr) Probe {
 		return Probe{Status: 404, Detail: q.Target}
 	}
 	expect := func(token, body string, status int, want string) {

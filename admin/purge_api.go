@@ -44,12 +44,12 @@ type purgesLinks struct {
 }
 
 // purges returns the purge backend. If the node has none, it writes an error response and returns nil.
-func (s *Server) purges(w http.ResponseWriter) Purges {
-	if s.src.DNSOnly {
+func (s *Server) purgesOrError(w http.ResponseWriter) Purges {
+	if s.sources.DNSOnly {
 		writeProblem(w, http.StatusNotFound, dnsOnlyProblem)
 		return nil
 	}
-	purges := s.src.Purges()
+	purges := s.sources.Purges()
 	if purges == nil {
 		setRetryAfter(w, startingRetryAfter)
 		writeProblem(w, http.StatusServiceUnavailable, "the node is starting or restarting, or another node has its name: see edge status")
@@ -60,7 +60,7 @@ func (s *Server) purges(w http.ResponseWriter) Purges {
 // postPurge creates a purge. It responds once the purge is durable and applied on this node. With
 // ?wait=all it also waits for the other nodes, up to a timeout.
 func (s *Server) postPurge(w http.ResponseWriter, r *http.Request) {
-	purges := s.purges(w)
+	purges := s.purgesOrError(w)
 	if purges == nil {
 		return
 	}
@@ -314,7 +314,7 @@ func canSeeReceipt(c *credential, receipt *purge.Receipt) bool {
 }
 
 func (s *Server) getPurge(w http.ResponseWriter, r *http.Request) {
-	purges := s.purges(w)
+	purges := s.purgesOrError(w)
 	if purges == nil {
 		return
 	}
@@ -349,7 +349,7 @@ type purgePage struct {
 }
 
 func (s *Server) listPurges(w http.ResponseWriter, r *http.Request) {
-	purges := s.purges(w)
+	purges := s.purgesOrError(w)
 	if purges == nil {
 		return
 	}

@@ -82,7 +82,7 @@ func (s *Server) PurgeOnPublicListener(w http.ResponseWriter, r *http.Request, p
 // purgeSelection validates and authorizes all of p's purges, then performs them and responds with the
 // first receipt.
 func (s *Server) purgeSelection(w http.ResponseWriter, r *http.Request, p *MethodPurge) {
-	purges := s.purges(w)
+	purges := s.purgesOrError(w)
 	if purges == nil {
 		return
 	}

@@ -73,7 +73,7 @@ func TestPurgeOnPublicListener(t *testing.T) {
 		r := testRequest{method: "PURGE", path: "/a", host: "www.example.com", authorization: authorization}.build()
 		w := httptest.NewRecorder()
 		s.PurgeOnPublicListener(w, r, MethodPurge{Selection: forms.Selection{Kind: forms.URL, Path: "/a"}, Scheme: "https", Host: "www.example.com"})
-		contract.check(r, "", w)
+		contract.recordIfInvalid(r, "", w)
 		return w
 	}
 	w := send("Bearer " + token)

@@ -127,7 +127,7 @@ type tokenUsage struct {
 
 // take consumes cost units and returns 0. If too few are available, it consumes none and returns how
 // long to wait.
-func (u *tokenUsage) take(cost int, now time.Time) (wait time.Duration) {
+func (u *tokenUsage) consumeRateLimit(cost int, now time.Time) (wait time.Duration) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.lastUsedAt = now

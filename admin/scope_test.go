@@ -107,20 +107,20 @@ func TestTokenUsage(t *testing.T) {
 	now := time.Unix(1_000_000, 0)
 	var u tokenUsage
 	for i := range rateBurst {
-		if u.take(1, now) > 0 {
+		if u.consumeRateLimit(1, now) > 0 {
 			t.Fatalf("refused after %d", i)
 		}
 	}
-	if wait := u.take(1, now); wait != rateInterval {
+	if wait := u.consumeRateLimit(1, now); wait != rateInterval {
 		t.Errorf("wait %v, want %v", wait, rateInterval)
 	}
-	if wait := u.take(100, now.Add(50*rateInterval)); wait != 50*rateInterval {
+	if wait := u.consumeRateLimit(100, now.Add(50*rateInterval)); wait != 50*rateInterval {
 		t.Errorf("a large one waits %v", wait)
 	}
-	if wait := u.take(50, now.Add(50*rateInterval)); wait != 0 {
+	if wait := u.consumeRateLimit(50, now.Add(50*rateInterval)); wait != 0 {
 		t.Errorf("one that fits waits %v", wait)
 	}
-	if u.take(rateBurst, now.Add(time.Hour)) != 0 || u.take(1, now.Add(time.Hour)) == 0 {
+	if u.consumeRateLimit(rateBurst, now.Add(time.Hour)) != 0 || u.consumeRateLimit(1, now.Add(time.Hour)) == 0 {
 		t.Error("time saves up more than the burst")
 	}
 }
@@ -172,7 +172,7 @@ func TestExpiry(t *testing.T) {
 func TestTokensAreListedAndRevoked(t *testing.T) {
 	data := t.TempDir()
 	s, token, logged := newTestServer(t, &fakeNode{})
-	s.src.DataDir = data
+	s.sources.DataDir = data
 	s.revocations, _ = openRevocationList(data)
 	s.audit.path = filepath.Join(data, AuditFile)
 	ci := addToken(t, s, Token{Name: "ci", Scopes: []string{"purge"}, Hosts: []string{"www.example.com"}, Expires: "2999-01-01T00:00:00Z"})
@@ -250,8 +250,8 @@ func TestTokensAreListedAndRevoked(t *testing.T) {
 func TestRevocationListErrors(t *testing.T) {
 	s, token, _ := newTestServer(t, &fakeNode{})
 	ci := addToken(t, s, Token{Name: "ci", Scopes: []string{"read"}})
-	s.revocations.path = filepath.Join(s.src.DataDir, "file", "below")
-	if err := os.WriteFile(filepath.Join(s.src.DataDir, "file"), nil, 0o600); err != nil {
+	s.revocations.path = filepath.Join(s.sources.DataDir, "file", "below")
+	if err := os.WriteFile(filepath.Join(s.sources.DataDir, "file"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	w := s.do(testRequest{method: "DELETE", path: "/v1/tokens/ci", authorization: "Bearer " + token})
@@ -305,19 +305,19 @@ func TestAuditLogIsBounded(t *testing.T) {
 			}
 		}
 	}
-	if entries, _ := os.ReadDir(s.src.DataDir); len(entries) != 2 {
+	if entries, _ := os.ReadDir(s.sources.DataDir); len(entries) != 2 {
 		t.Errorf("files %v", entries)
 	}
 	if info, err := os.Stat(s.audit.path); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("%v, mode %v", err, info.Mode())
 	}
-	s.audit.path = filepath.Join(s.src.DataDir, "not", "there")
+	s.audit.path = filepath.Join(s.sources.DataDir, "not", "there")
 	if w := s.do(testRequest{method: "POST", path: "/v1/reload", authorization: "Bearer " + token}); w.Code != 200 || s.stats.AuditErrors.Load() != 1 {
 		t.Errorf("%d, counted %d", w.Code, s.stats.AuditErrors.Load())
 	}
 	long := strings.Repeat("x", 1<<20)
 	r := httptest.NewRequest("POST", "/v1/reload?"+long, nil)
-	s.audit.path = filepath.Join(s.src.DataDir, "long")
+	s.audit.path = filepath.Join(s.sources.DataDir, "long")
 	s.audit.record(&credential{name: "a"}, r, long, 200, long)
 	if b, _ := os.ReadFile(s.audit.path); len(b) > 4*auditTextBytesMax {
 		t.Errorf("a line of %d bytes", len(b))

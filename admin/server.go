@@ -126,7 +126,7 @@ type activeConfig struct {
 // Server serves a node's admin listener.
 type Server struct {
 	cfg             Config
-	src             Sources
+	sources         Sources
 	log             *slog.Logger
 	activeConfig    atomic.Pointer[activeConfig]
 	revocations     *revocationList
@@ -137,14 +137,14 @@ type Server struct {
 	stats           Stats
 	http            *http.Server
 	listener        net.Listener
-	limiter         *limitListener // below the TLS layer, if any
+	connLimiter     *limitListener // below the TLS layer, if any
 }
 
 // New returns a server. If no token is configured and the data directory has none, it generates one
 // there and logs the path.
 func New(cfg Config, src Sources, log *slog.Logger) (*Server, error) {
 	s := &Server{
-		cfg: cfg.WithDefaults(), src: src, log: log,
+		cfg: cfg.WithDefaults(), sources: src, log: log,
 		purgeSlots: make(chan struct{}, purgeBodiesMax),
 	}
 	s.jobStreamLimit = streamLimit{make(chan struct{}, eventStreamsMax), &s.stats.Watchers, &s.stats.WatchersRefused}
@@ -208,7 +208,7 @@ func (s *Server) Apply(cfg Config) error {
 	if next.keyPair, err = cfg.TLS.load(s.log); err != nil {
 		return err
 	}
-	if next.credentials, generatedPath, err = loadCredentials(cfg.WithDefaults(), s.src.DataDir); err != nil {
+	if next.credentials, generatedPath, err = loadCredentials(cfg.WithDefaults(), s.sources.DataDir); err != nil {
 		return err
 	}
 	if generatedPath != "" {
@@ -240,15 +240,15 @@ func (s *Server) Listen() error {
 	if s.cfg.Listen == listenOff {
 		return nil
 	}
-	ln, err := s.src.Sockets.Listen(listen.TCP(socketOwner, s.cfg.Listen), func() (net.Listener, error) { return net.Listen("tcp", s.cfg.Listen) })
+	ln, err := s.sources.Sockets.Listen(listen.TCP(socketOwner, s.cfg.Listen), func() (net.Listener, error) { return net.Listen("tcp", s.cfg.Listen) })
 	if errors.Is(err, syscall.EADDRINUSE) {
 		return fmt.Errorf("admin: %s is already in use: stop the other program, or choose another address with admin.listen or --admin: %w", s.cfg.Listen, err)
 	}
 	if err != nil {
 		return fmt.Errorf("admin: %w", err)
 	}
-	s.limiter = &limitListener{Listener: ln, refusedConns: &s.stats.ConnectionsRefused}
-	s.listener = s.limiter
+	s.connLimiter = &limitListener{Listener: ln, refusedConns: &s.stats.ConnectionsRefused}
+	s.listener = s.connLimiter
 	return nil
 }
 

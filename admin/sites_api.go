@@ -76,9 +76,9 @@ func (s *Server) siteEndpoints() []endpoint {
 }
 
 // sites returns the published sites. If they are unavailable, it responds with 503 and returns nil.
-func (s *Server) sites(w http.ResponseWriter) *publish.Sites {
-	sites := s.src.Sites()
-	if s.src.DNSOnly {
+func (s *Server) sitesOrError(w http.ResponseWriter) *publish.Sites {
+	sites := s.sources.Sites()
+	if s.sources.DNSOnly {
 		writeProblem(w, http.StatusServiceUnavailable, dnsOnlyProblem)
 	} else if sites == nil {
 		writeProblem(w, http.StatusServiceUnavailable, "the node is starting: try again")
@@ -98,7 +98,7 @@ func (c *credential) firstForbiddenName(site *publish.Site) string {
 }
 
 func (s *Server) listSites(w http.ResponseWriter, r *http.Request) {
-	sites := s.sites(w)
+	sites := s.sitesOrError(w)
 	if sites == nil {
 		return
 	}
@@ -134,7 +134,7 @@ type siteHandler func(*http.Request, *publish.Site, publish.Change) (any, error)
 // acquires a slot and calls handle.
 func (s *Server) withSite(slots siteSlots, action publish.Action, handle siteHandler, parameters ...string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		sites, c := s.sites(w), credentialOf(r)
+		sites, c := s.sitesOrError(w), credentialOf(r)
 		if sites == nil {
 			return
 		}
@@ -220,16 +220,16 @@ func allowLongUpload(w http.ResponseWriter, r *http.Request) {
 
 type uploadBody struct {
 	io.ReadCloser
-	control  *http.ResponseController
-	deadline time.Time
+	responseController *http.ResponseController
+	deadline           time.Time
 }
 
 func (b *uploadBody) Read(p []byte) (int, error) {
 	if time.Now().After(b.deadline) {
 		return 0, context.DeadlineExceeded
 	}
-	_ = b.control.SetReadDeadline(time.Now().Add(requestTimeout)) // if this fails, so does the read
-	defer b.control.SetReadDeadline(time.Time{})                  // a deadline would cancel the request while it waits for other nodes
+	_ = b.responseController.SetReadDeadline(time.Now().Add(requestTimeout)) // if this fails, so does the read
+	defer b.responseController.SetReadDeadline(time.Time{})                  // a deadline would cancel the request while it waits for other nodes
 	return b.ReadCloser.Read(p)
 }
 

@@ -28,8 +28,8 @@ type Streams struct {
 
 func (s *Server) listStreams(w http.ResponseWriter, _ *http.Request) {
 	list := []Stream{}
-	if s.src.Streams != nil {
-		list = append(list, s.src.Streams()...)
+	if s.sources.Streams != nil {
+		list = append(list, s.sources.Streams()...)
 	}
 	writeJSON(w, http.StatusOK, Streams{list})
 }

@@ -14,7 +14,7 @@ func TestStreams(t *testing.T) {
 		Refused: map[string]uint64{"access": 1}, Dropped: map[string]uint64{"send": 2},
 		Endpoints: []Endpoint{{Address: "a:53", Health: "up", Breaker: "closed"}},
 	}}} {
-		s.src.Streams = func() []Stream { return want }
+		s.sources.Streams = func() []Stream { return want }
 		w := s.do(testRequest{path: "/v1/streams", authorization: "Bearer " + token})
 		var got Streams
 		if err := json.Unmarshal(w.Body.Bytes(), &got); err != nil || !cmp.Equal(got.Streams, want) {

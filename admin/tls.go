@@ -47,11 +47,11 @@ type keyPair struct {
 	files TLS
 	log   *slog.Logger
 
-	mu        sync.Mutex
-	detector  *filechange.Detector
-	current   *tls.Certificate
-	lastCheck time.Time
-	loadErr   error // from the latest reload
+	mu             sync.Mutex
+	changeDetector *filechange.Detector
+	currentCert    *tls.Certificate
+	lastCheck      time.Time
+	loadErr        error // from the latest reload
 }
 
 // load loads the certificate. It returns nil if none is configured.
@@ -64,7 +64,7 @@ func (c TLS) load(log *slog.Logger) (*keyPair, error) {
 	if err != nil {
 		return nil, fmt.Errorf("admin.tls: %w", err)
 	}
-	return &keyPair{files: c, log: log, detector: detector, current: &pair, lastCheck: time.Now()}, nil
+	return &keyPair{files: c, log: log, changeDetector: detector, currentCert: &pair, lastCheck: time.Now()}, nil
 }
 
 // get returns the last usable certificate, and an error if the files have become unusable.
@@ -72,21 +72,21 @@ func (k *keyPair) get() (*tls.Certificate, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if time.Since(k.lastCheck) < certificateCheckInterval {
-		return k.current, k.loadErr
+		return k.currentCert, k.loadErr
 	}
-	if k.lastCheck = time.Now(); !k.detector.Changed() && k.loadErr == nil {
-		return k.current, nil
+	if k.lastCheck = time.Now(); !k.changeDetector.Changed() && k.loadErr == nil {
+		return k.currentCert, nil
 	}
 	switch pair, err := pemfile.Load(k.files.Cert, k.files.Key); {
 	case err == nil:
-		k.current, k.loadErr = &pair, nil
+		k.currentCert, k.loadErr = &pair, nil
 	case !errors.Is(err, inplace.ErrWriting):
 		if k.loadErr == nil {
 			k.log.Error("cannot reload admin.tls: the previous certificate stays active", "err", err)
 		}
 		k.loadErr = err
 	}
-	return k.current, k.loadErr
+	return k.currentCert, k.loadErr
 }
 
 // Certificate returns the listener's certificate, nil without TLS. The error is set if the

@@ -14,7 +14,7 @@ const unusedTokenSuffix = ".unused"
 
 // renameUnusedToken keeps operators from picking up a token that no longer works.
 func (s *Server) renameUnusedToken() {
-	path := filepath.Join(s.src.DataDir, TokenFile)
+	path := filepath.Join(s.sources.DataDir, TokenFile)
 	token, err := ReadToken(path)
 	if err != nil || len(s.cfg.Tokens) == 0 {
 		return

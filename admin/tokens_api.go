@@ -75,7 +75,7 @@ func (s *Server) revokeToken(w http.ResponseWriter, r *http.Request) {
 			writeProblem(w, http.StatusInternalServerError, err.Error())
 			return
 		}
-		if err := s.src.AnnounceRevocation(hex.EncodeToString(c.hash[:]), c.name); err != nil {
+		if err := s.sources.AnnounceRevocation(hex.EncodeToString(c.hash[:]), c.name); err != nil {
 			s.log.Error("admin: cannot send a token revocation to other nodes", "token", name, "err", err)
 			s.audit.record(by, r, "revoke the token "+name, http.StatusInternalServerError, err.Error())
 			writeProblem(w, http.StatusInternalServerError, "the token is revoked on this node, but other nodes may still accept it: "+err.Error())

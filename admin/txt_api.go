@@ -53,7 +53,7 @@ type txtRequestBody struct {
 
 // txtStore returns the TXT store. If the node has none, it responds with 422 and returns nil.
 func (s *Server) txtStore(w http.ResponseWriter) TXTStore {
-	store := s.src.TXTRecords()
+	store := s.sources.TXTRecords()
 	if store == nil {
 		writeProblem(w, http.StatusUnprocessableEntity, noDNSProblem)
 	}

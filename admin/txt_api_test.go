@@ -9,18 +9,18 @@ import (
 )
 
 // txtStoreFake is an in-memory TXTStore.
-type txtStoreFake struct{ all []TXTRecord }
+type txtStoreFake struct{ records []TXTRecord }
 
 func (f *txtStoreFake) Put(r TXTRecord) error {
 	if !strings.HasPrefix(r.Name, "_") {
 		return errors.New("no underscore")
 	}
-	f.all = append(f.all, r)
+	f.records = append(f.records, r)
 	return nil
 }
 
 func (f *txtStoreFake) Add(r TXTRecord) error {
-	f.all = append(f.all, r)
+	f.records = append(f.records, r)
 	return nil
 }
 
@@ -28,16 +28,16 @@ func (f *txtStoreFake) Delete(name string) (bool, error) {
 	if name == "_broken.example.com" {
 		return false, errors.New("broken")
 	}
-	n := len(f.all)
-	f.all = slices.DeleteFunc(f.all, func(r TXTRecord) bool { return r.Name == name })
-	return len(f.all) < n, nil
+	n := len(f.records)
+	f.records = slices.DeleteFunc(f.records, func(r TXTRecord) bool { return r.Name == name })
+	return len(f.records) < n, nil
 }
 
-func (f *txtStoreFake) All() []TXTRecord { return f.all }
+func (f *txtStoreFake) All() []TXTRecord { return f.records }
 
 func TestTXTRecordsAPI(t *testing.T) {
 	store := new(txtStoreFake)
-	s, token, _ := newTestServer(t, &fakeNode{txt: store})
+	s, token, _ := newTestServer(t, &fakeNode{txtStore: store})
 	auth := "Bearer " + token
 	const path = "/v1/dns/txt/_acme-challenge.www.example.com"
 	for _, tt := range []struct {
@@ -65,7 +65,7 @@ func TestTXTRecordsAPI(t *testing.T) {
 			t.Errorf("%s %s %.60s: %d %s, want %d %s", tt.method, tt.path, tt.body, w.Code, w.Body, tt.code, tt.want)
 		}
 		if tt.code == 200 && tt.method == "PUT" {
-			if life := time.Until(store.all[0].Expires); life < 59*time.Minute || life > time.Hour {
+			if life := time.Until(store.records[0].Expires); life < 59*time.Minute || life > time.Hour {
 				t.Errorf("lasts %v", life)
 			}
 		}

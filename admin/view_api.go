@@ -24,11 +24,11 @@ const (
 )
 
 // view returns the node's view. If it is unavailable, it writes an error response and returns nil.
-func (s *Server) view(w http.ResponseWriter) *view.View {
-	if s.purges(w) == nil { // both become available when the node starts serving
+func (s *Server) viewOrError(w http.ResponseWriter) *view.View {
+	if s.purgesOrError(w) == nil { // both become available when the node starts serving
 		return nil
 	}
-	return s.src.View()
+	return s.sources.View()
 }
 
 // watchOverview sends an overview each second.
@@ -50,8 +50,8 @@ func (s *Server) watchOverview(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	if v := s.view(w); v != nil {
-		s.poll(w, r, scopes, true, func() any { return v.Overview(r.Context(), q) })
+	if v := s.viewOrError(w); v != nil {
+		s.streamPolledEvents(w, r, scopes, true, func() any { return v.Overview(r.Context(), q) })
 	}
 }
 
@@ -74,7 +74,7 @@ func (s *Server) tail(w http.ResponseWriter, r *http.Request) {
 		writeProblem(w, http.StatusBadRequest, err.Error())
 		return
 	}
-	v := s.view(w)
+	v := s.viewOrError(w)
 	if v == nil {
 		return
 	}
@@ -83,12 +83,12 @@ func (s *Server) tail(w http.ResponseWriter, r *http.Request) {
 		writeProblem(w, http.StatusBadRequest, err.Error())
 		return
 	}
-	s.poll(w, r, []Scope{ScopeRequests}, follow > 0, func() any { return tail.Poll(r.Context()) })
+	s.streamPolledEvents(w, r, []Scope{ScopeRequests}, follow > 0, func() any { return tail.Poll(r.Context()) })
 }
 
 // poll sends the result of next as an event. If repeat is set, it does so every second, until the
 // client disconnects or its token no longer has all the scopes.
-func (s *Server) poll(w http.ResponseWriter, r *http.Request, scopes []Scope, repeat bool, next func() any) {
+func (s *Server) streamPolledEvents(w http.ResponseWriter, r *http.Request, scopes []Scope, repeat bool, next func() any) {
 	s.viewStreamLimit.serve(w, r, func(out *eventStream) {
 		if slices.Contains(scopes, ScopeRequests) {
 			s.audit.record(out.cred, r, "view requests", http.StatusOK, "shown")
@@ -120,7 +120,7 @@ func (s *Server) explain(w http.ResponseWriter, r *http.Request) {
 	if !ok {
 		return
 	}
-	v := s.view(w)
+	v := s.viewOrError(w)
 	if v == nil {
 		return
 	}

@@ -31,7 +31,7 @@ func testView() *view.View {
 func TestViewAPI(t *testing.T) {
 	n := &fakeNode{purges: &purgesFake{}}
 	s, token, _ := newTestServer(t, n)
-	s.src.ScopesPosition = func(string) string { return "edge.yaml:7" }
+	s.sources.ScopesPosition = func(string) string { return "edge.yaml:7" }
 	reader := addToken(t, s, Token{Name: "reader", Scopes: []string{"read"}})
 	limited := addToken(t, s, Token{Name: "cms", Scopes: []string{"purge"}, Hosts: []string{"a.example"}})
 	const hint = `add \"requests\" to its scopes at edge.yaml:7`

@@ -19,7 +19,7 @@ func accountName(email string) string {
 	return "account-" + checksum([]byte(certmagic.StorageKeys.Safe(cmp.Or(email, "default"))))[:16]
 }
 
-func (s *settings) accountKey() key { return s.key(accountName(s.Email)) }
+func (s *settings) accountKey() key { return s.recordKey(accountName(s.Email)) }
 
 // accountVersion returns the Version of a new account. A replacement wins over the account it replaces.
 // Otherwise the oldest account wins, because it has ordered the most certificates.
@@ -33,7 +33,7 @@ func accountVersion(replaced *record, created time.Time) int64 {
 }
 
 // account returns the account, and creates one in memory if there is none.
-func (m *Manager) account(s *settings) (*record, error) {
+func (m *Manager) getOrCreateAccount(s *settings) (*record, error) {
 	m.createAccountMu.Lock()
 	defer m.createAccountMu.Unlock()
 	if account := m.store.get(s.accountKey()); account != nil {

@@ -25,10 +25,10 @@ type ariState struct {
 }
 
 func (m *Manager) runARIPoller(ctx context.Context) {
-	for pause(ctx, ariScanInterval) {
+	for sleepContext(ctx, ariScanInterval) {
 		s := m.settings.Load()
 		for _, r := range m.dueForARI(s) {
-			if !pause(ctx, ariSpacing) || m.settings.Load() != s {
+			if !sleepContext(ctx, ariSpacing) || m.settings.Load() != s {
 				break
 			}
 			m.pollARI(ctx, s, r)
@@ -39,13 +39,13 @@ func (m *Manager) runARIPoller(ctx context.Context) {
 func (m *Manager) dueForARI(s *settings) (due []*record) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	peers, now := m.peersLocked(func(p *peerState) bool { return p.digest == s.digest }), time.Now()
+	peers, now := m.peersLocked(func(p *peerState) bool { return p.settingsDigest == s.digest }), time.Now()
 	for k, j := range m.jobs {
 		r := m.store.get(k)
 		switch {
 		case r == nil || !m.manages(s, k.Name) || j.ari.revision == r.revision && now.Before(j.ari.nextPoll):
 		case now.Sub(r.Obtained) < min(ariInterval, r.lifetime()/10): // a bad ARI response must not cause a renewal loop
-		case rank(m.node.Name, peers, k.Name) == 0:
+		case peersAheadOf(m.node.Name, peers, k.Name) == 0:
 			due = append(due, r)
 		}
 	}

@@ -100,7 +100,7 @@ func (m *Manager) ALPNChallenge(name string) *tls.Certificate {
 
 // announce sends a challenge to all nodes. The order continues even if some do not accept it, because
 // the CA may never contact those.
-func (m *Manager) announce(ctx context.Context, c challenge, hint func(string)) error {
+func (m *Manager) announceChallenge(ctx context.Context, c challenge, hint func(string)) error {
 	if _, err := m.serveChallenge(m.node.Name, c); err != nil {
 		return err
 	}

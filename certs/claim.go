@@ -70,7 +70,7 @@ func (m *Manager) endClaim(k key) {
 // winClaim sends a claim to the peers and merges their responses. It returns nil if this node should
 // order the certificate.
 func (m *Manager) winClaim(ctx context.Context, s *settings, k key, cause trigger) error {
-	request := claimRequest{Have: m.summarize(k), Account: m.summarize(s.accountKey())}
+	request := claimRequest{Have: m.summaryOf(k), Account: m.summaryOf(s.accountKey())}
 	busy := false
 	for _, r := range callPeers[claimResponse](ctx, m, claimTimeout, pathClaim, request) {
 		m.merge(r.Node, r.Value.update)
@@ -93,12 +93,12 @@ func (m *Manager) winClaim(ctx context.Context, s *settings, k key, cause trigge
 	return nil
 }
 
-func (m *Manager) summarize(k key) summary { return summary{k, revisionOf(m.store.get(k))} }
+func (m *Manager) summaryOf(k key) summary { return summary{k, revisionOf(m.store.get(k))} }
 
 // serveClaim responds to a peer's claim. If both nodes claim at once, the better-ranked one wins.
 func (m *Manager) serveClaim(from string, request claimRequest) (response claimResponse, _ error) {
 	if s := m.settings.Load(); request.Account.key == s.accountKey() {
-		_, _ = m.account(s) // create it now: a later one could win through clock skew
+		_, _ = m.getOrCreateAccount(s) // create it now: a later one could win through clock skew
 	}
 	k := request.Have.key
 	response.Validations = m.failedValidations.get(k)

@@ -31,15 +31,15 @@ type acmeClient struct {
 }
 
 // session is the client for one operation with the CA.
-type session struct {
+type caSession struct {
 	*acme.Client
 	log           *zap.Logger
 	retryAfter    time.Time // the Retry-After of a 429 or 503 response
 	caUnavailable bool      // the last response was a 429 or 5xx
 }
 
-func (c acmeClient) connect(s *settings) *session {
-	ca := new(session)
+func (c acmeClient) newSession(s *settings) *caSession {
+	ca := new(caSession)
 	core := zapCore{c.log.With("from", "certmagic"), ca.recordResponse}
 	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{RootCAs: s.roots}, DisableKeepAlives: true}
 	ca.log = zap.New(core)
@@ -47,7 +47,7 @@ func (c acmeClient) connect(s *settings) *session {
 	return ca
 }
 
-func (ca *session) recordResponse(status int, header http.Header) {
+func (ca *caSession) recordResponse(status int, header http.Header) {
 	ca.caUnavailable = status == http.StatusTooManyRequests || status >= http.StatusInternalServerError
 	if status != http.StatusTooManyRequests && status != http.StatusServiceUnavailable {
 		return
@@ -61,7 +61,7 @@ func (ca *session) recordResponse(status int, header http.Header) {
 
 // simplifyError reduces err to the CA's problem report, if any. It returns an unavailableError if the
 // CA is unreachable, failing or rate limiting.
-func (ca *session) simplifyError(err error) error {
+func (ca *caSession) simplifyError(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -82,30 +82,30 @@ func problemType(err error) string {
 }
 
 func (c acmeClient) issue(ctx context.Context, o *order) (*record, error) {
-	ca := c.connect(o.settings)
+	ca := c.newSession(o.settings)
 	issuer, err := c.issuerFor(ctx, o)
 	if err != nil {
 		return nil, err
 	}
-	account, err := ca.register(ctx, o)
+	account, err := ca.registerAccount(ctx, o)
 	if err != nil {
 		return nil, err
 	}
 	// An order that names the certificate it replaces is exempt from some rate limits, but only
 	// the account that ordered that certificate may name it (RFC 9773 5).
-	replace := o.current != nil && o.current.Account == account.Location
-	blocks, err := ca.order(ctx, o, issuer, account, replace)
+	replace := o.currentCert != nil && o.currentCert.Account == account.Location
+	blocks, err := ca.orderCertificate(ctx, o, issuer, account, replace)
 	if replace && orderRefused(err) && ca.retryAfter.IsZero() {
-		blocks, err = ca.order(ctx, o, issuer, account, false)
+		blocks, err = ca.orderCertificate(ctx, o, issuer, account, false)
 	}
 	if err != nil {
 		return nil, ca.simplifyError(err)
 	}
-	return o.result(account.Location, blocks)
+	return o.issuedRecord(account.Location, blocks)
 }
 
 // register returns the CA's account for o's account key, and creates it if necessary.
-func (ca *session) register(ctx context.Context, o *order) (account acme.Account, err error) {
+func (ca *caSession) registerAccount(ctx context.Context, o *order) (account acme.Account, err error) {
 	request := acme.Account{PrivateKey: o.account.signer, TermsOfServiceAgreed: true}
 	if o.Email != "" {
 		request.Contact = []string{"mailto:" + o.Email}
@@ -127,7 +127,7 @@ func (ca *session) register(ctx context.Context, o *order) (account acme.Account
 
 // registerWithEAB creates an account with external account binding. A refusal is caused by the binding,
 // so it does not trigger a replacement of the account key.
-func (ca *session) registerWithEAB(ctx context.Context, o *order, account acme.Account) (acme.Account, error) {
+func (ca *caSession) registerWithEAB(ctx context.Context, o *order, account acme.Account) (acme.Account, error) {
 	err := account.SetExternalAccountBinding(ctx, ca.Client, *o.externalAccount)
 	if err == nil {
 		account, err = ca.NewAccount(ctx, account)
@@ -181,7 +181,7 @@ func firstTCPAddress(addresses []string) netip.AddrPort {
 
 // order runs certmagic once and returns key and chain in PEM. certmagic's Sync calls may prompt on
 // standard input, and its Async calls retry for 30 days, so the first failure cancels the call.
-func (ca *session) order(ctx context.Context, o *order, issuer certmagic.ACMEIssuer, account acme.Account, replace bool) (blocks []byte, err error) {
+func (ca *caSession) orderCertificate(ctx context.Context, o *order, issuer certmagic.ACMEIssuer, account acme.Account, replace bool) (blocks []byte, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	slots := map[string][]byte{storageAccountKey: o.account.pem}
@@ -190,14 +190,14 @@ func (ca *session) order(ctx context.Context, o *order, issuer certmagic.ACMEIss
 	cache := certmagic.NewCache(certmagic.CacheOptions{Logger: ca.log, GetConfigForCert: func(certmagic.Certificate) (*certmagic.Config, error) { return config, nil }})
 	defer cache.Stop()
 	announce := func(ctx context.Context, c challenge) error {
-		err := o.announce(ctx, c)
+		err := o.announceChallenge(ctx, c)
 		if err == nil && !c.Done {
 			o.failedValidations++
 		}
 		return err
 	}
 	config = certmagic.New(cache, certmagic.Config{
-		Storage: &memStorage{entries: slots, announce: announce}, DisableStorageCheck: true, Logger: zap.NewNop(),
+		Storage: &memStorage{entries: slots, announceChallenge: announce}, DisableStorageCheck: true, Logger: zap.NewNop(),
 		OnEvent: func(_ context.Context, event string, data map[string]any) error {
 			if cause, _ := data["error"].(error); event == "cert_failed" {
 				cancel(cause)
@@ -208,7 +208,7 @@ func (ca *session) order(ctx context.Context, o *order, issuer certmagic.ACMEIss
 	issuer.Logger = ca.log
 	config.Issuers = []certmagic.Issuer{certmagic.NewACMEIssuer(config, issuer)}
 	if replace {
-		slots[storagePrivateKey], slots[storageChain] = o.current.pem, o.current.pem
+		slots[storagePrivateKey], slots[storageChain] = o.currentCert.pem, o.currentCert.pem
 		slots[storageMetadata], _ = json.Marshal(certmagicMetadata{[]string{o.name}, acme.Certificate{CA: o.CA}}) // cannot fail
 		err = config.RenewCertAsync(ctx, o.name, true)
 	} else {
@@ -228,11 +228,11 @@ func (ca *session) order(ctx context.Context, o *order, issuer certmagic.ACMEIss
 }
 
 func (c acmeClient) renewalInfo(ctx context.Context, s *settings, r *record) (acme.RenewalInfo, error) {
-	return c.connect(s).GetRenewalInfo(ctx, r.certificate.Leaf)
+	return c.newSession(s).GetRenewalInfo(ctx, r.certificate.Leaf)
 }
 
 func (c acmeClient) revoke(ctx context.Context, s *settings, r *record) error {
-	ca := c.connect(s)
+	ca := c.newSession(s)
 	err := ca.RevokeCertificate(ctx, acme.Account{}, r.certificate.Leaf, r.signer, acme.ReasonKeyCompromise)
 	if err == nil || problemType(err) == acme.ProblemTypeAlreadyRevoked {
 		return nil
@@ -241,7 +241,7 @@ func (c acmeClient) revoke(ctx context.Context, s *settings, r *record) error {
 }
 
 func (c acmeClient) deactivate(ctx context.Context, s *settings, r *record) error {
-	ca := c.connect(s)
+	ca := c.newSession(s)
 	account, err := ca.GetAccount(ctx, acme.Account{PrivateKey: r.signer})
 	if err == nil {
 		_, err = ca.UpdateAccount(ctx, acme.Account{PrivateKey: r.signer, Location: account.Location, Status: acme.StatusDeactivated})

@@ -177,7 +177,7 @@ func TestAccountInUseIsSavedByTheNodeThatProposedIt(t *testing.T) {
 		nodes := w.startAll("ab", Config{Share: true, ACME: ACME{CA: testCA, Hosts: true}})
 		advance(time.Second)
 		proposer := nodes[1]
-		account := must(proposer.account(proposer.settings.Load()))
+		account := must(proposer.getOrCreateAccount(proposer.settings.Load()))
 		proposer.merge("a", update{Records: [][]byte{account.encode()}})
 		equal(t, "account files", len(glob(proposer.store.dir, "*/account-*.pem")), 1)
 	})
@@ -223,7 +223,7 @@ func TestNodesThatDoNotShare(t *testing.T) {
 		var hints string
 		for _, name := range []string{testHost, "file.example.test"} {
 			a.Apply(configFor(name))
-			a.announce(t.Context(), challenge{Type: acme.ChallengeTypeHTTP01, Name: name, Response: "token.account"}, func(h string) { hints += h })
+			a.announceChallenge(t.Context(), challenge{Type: acme.ChallengeTypeHTTP01, Name: name, Response: "token.account"}, func(h string) { hints += h })
 			equal(t, "own challenge", a.HTTPChallenge(name, "token"), "token.account")
 			equal(t, "response without ACME for "+name, plain.HTTPChallenge(name, "token") != "", name == testHost)
 			equal(t, "response without sharing", private.HTTPChallenge(name, "token"), "")

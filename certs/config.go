@@ -98,7 +98,7 @@ func (a *ACME) Validate(report func(path, problem string)) {
 	if at, err := url.Parse(a.CA); a.CA != "" && (err != nil || at.Scheme != "https" || at.Host == "") {
 		report("ca", fmt.Sprintf("%q is not a valid directory URL: use an https URL, such as %s", a.CA, defaultCA))
 	}
-	if a.Delegate != "" && (!validName(canonical(a.Delegate)) || isWildcard(a.Delegate)) {
+	if a.Delegate != "" && (!validName(canonicalName(a.Delegate)) || isWildcard(a.Delegate)) {
 		report("delegate", fmt.Sprintf("%q is not a valid zone: name one under dns.zones, such as cdn.example.com", a.Delegate))
 	}
 	for i, resolver := range a.Resolvers {

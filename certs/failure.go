@@ -35,30 +35,30 @@ type failure struct {
 // unavailableError means that the CA is unreachable, failing or rate limiting.
 type unavailableError struct {
 	error
-	until time.Time // its Retry-After, if any
+	retryAt time.Time // its Retry-After, if any
 }
 
 func (e unavailableError) Unwrap() error { return e.error }
 
 func newFailure(o *order, previous *failure, err error) *failure {
-	f := &failure{key: o.key(o.name), Replaces: revisionOf(o.current), Method: o.orderMethodHash, Attempts: previous.attempts() + 1, Message: err.Error()}
+	f := &failure{key: o.recordKey(o.name), Replaces: revisionOf(o.currentCert), Method: o.orderMethodHash, Attempts: previous.attempts() + 1, Message: err.Error()}
 	if limited, ok := errors.AsType[unavailableError](err); ok {
-		f.RetryAfter = limited.until
+		f.RetryAfter = limited.retryAt
 	}
 	wait := min(backoffMin<<min(f.Attempts-1, 10), backoffMax)
-	if o.current != nil { // allow several attempts before it expires
-		wait = min(wait, max(time.Until(o.current.certificate.Leaf.NotAfter)/4, backoffMin))
+	if o.currentCert != nil { // allow several attempts before it expires
+		wait = min(wait, max(time.Until(o.currentCert.certificate.Leaf.NotAfter)/4, backoffMin))
 	}
-	f.Next = later(time.Now().Add(wait/2+rand.N(wait/2)), f.RetryAfter)
+	f.Next = laterTime(time.Now().Add(wait/2+rand.N(wait/2)), f.RetryAfter)
 	if previous != nil { // nodes keep the later Next, and a manual order may fail before previous.Next
-		f.Next = later(f.Next, previous.Next.Add(time.Second))
+		f.Next = laterTime(f.Next, previous.Next.Add(time.Second))
 	}
 	return f
 }
 
 // applies reports whether f is still relevant. It is not once there is a newer certificate, or once the
 // method has changed and RetryAfter has passed.
-func (f *failure) applies(s *settings, current *record) bool {
+func (f *failure) isRelevant(s *settings, current *record) bool {
 	return f != nil && !revisionOf(current).after(f.Replaces) && (f.Method == s.orderMethodHash || time.Now().Before(f.RetryAfter))
 }
 
@@ -71,13 +71,13 @@ func (f *failure) attempts() int {
 
 // recordFailure stores a failure from any node, unless a later one is known.
 func (m *Manager) recordFailure(f *failure) {
-	f.RetryAfter = earlier(f.RetryAfter, time.Now().Add(retryAfterMax)).UTC()
-	f.Next = earlier(f.Next, later(time.Now().Add(backoffMax), f.RetryAfter)).UTC()
+	f.RetryAfter = earlierTime(f.RetryAfter, time.Now().Add(retryAfterMax)).UTC()
+	f.Next = earlierTime(f.Next, laterTime(time.Now().Add(backoffMax), f.RetryAfter)).UTC()
 	f.Message, f.Attempts = printable(f.Message), min(max(f.Attempts, 1), attemptsMax)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s, j, current := m.settings.Load(), m.jobs[f.key], m.store.get(f.key)
-	if j == nil || !f.applies(s, current) {
+	if j == nil || !f.isRelevant(s, current) {
 		return
 	}
 	if old := j.lastFailure(s, current); old == nil || f.Next.After(old.Next) {

@@ -198,7 +198,7 @@ func (n *simNode) issue(ctx context.Context, o *order) (*record, error) {
 		o.failedValidations, refuse = validationsPerOrder, refuseAll
 	}
 	n.testCluster.mu.Unlock()
-	if !pause(ctx, 3*time.Second) {
+	if !sleepContext(ctx, 3*time.Second) {
 		return nil, ctx.Err()
 	}
 	if o.name == n.testCluster.invalidName {
@@ -207,7 +207,7 @@ func (n *simNode) issue(ctx context.Context, o *order) (*record, error) {
 	if refuse != nil && refuse(n.name) != nil {
 		return nil, refuse(n.name)
 	}
-	return o.result("", joinLines(selfSigned(o.name, time.Now().Truncate(time.Minute), time.Hour)))
+	return o.issuedRecord("", joinLines(selfSigned(o.name, time.Now().Truncate(time.Minute), time.Hour)))
 }
 
 func (n *simNode) dnsMismatch(context.Context, *order) string {

@@ -118,15 +118,15 @@ func (m *Manager) Apply(cfg Config) error {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if old := m.settings.Swap(s); old.digest != s.digest || old.share != s.share {
+	if old := m.settings.Swap(s); old.digest != s.digest || old.shareWithPeers != s.shareWithPeers {
 		for _, p := range m.peers {
 			p.nextSync = time.Time{}
 		}
 	}
-	maps.DeleteFunc(m.jobs, func(k key, _ *job) bool { return k.CA != s.caID || !s.configured(k.Name) })
+	maps.DeleteFunc(m.jobs, func(k key, _ *job) bool { return k.CA != s.caID || !s.hasName(k.Name) })
 	for _, name := range s.allNames {
-		if m.jobs[s.key(name)] == nil {
-			m.jobs[s.key(name)] = new(job)
+		if m.jobs[s.recordKey(name)] == nil {
+			m.jobs[s.recordKey(name)] = new(job)
 		}
 	}
 	for k, c := range m.claims {
@@ -148,11 +148,11 @@ func (m *Manager) Run(ctx context.Context) error {
 		running.Go(func() { m.server.Serve(ctx, m.handler()) })
 		running.Go(func() { m.watchPeers(ctx) })
 	}
-	running.Go(func() { m.schedule(ctx) })
+	running.Go(func() { m.runScheduler(ctx) })
 	running.Go(func() { m.runARIPoller(ctx) })
 	running.Go(func() { m.retryRevocations(ctx) })
-	for pause(ctx, sweepInterval) {
-		m.sweep(ctx)
+	for sleepContext(ctx, sweepInterval) {
+		m.deleteExpired(ctx)
 	}
 	running.Wait()
 	m.client.Close()
@@ -161,7 +161,7 @@ func (m *Manager) Run(ctx context.Context) error {
 
 // sweep deletes expired certificates and retries failed writes. A name's last certificate is kept until
 // it is replaced, so that the status shows its expiry and a wrong clock cannot destroy it.
-func (m *Manager) sweep(ctx context.Context) {
+func (m *Manager) deleteExpired(ctx context.Context) {
 	s, now := m.settings.Load(), time.Now()
 	for _, r := range m.store.all() {
 		if !r.valid(now) && r != m.recordToServe(s, r.Name) {
@@ -169,7 +169,7 @@ func (m *Manager) sweep(ctx context.Context) {
 		}
 	}
 	m.store.flush(ctx)
-	m.failedValidations.sweep()
+	m.failedValidations.deleteExpired()
 }
 
 // WriteError returns the error that keeps some certificates from being saved to disk, or nil.
@@ -183,7 +183,7 @@ func (m *Manager) WriteError() error {
 func (m *Manager) Stats() *Stats { return &m.stats }
 
 // pause waits for d, and returns false if ctx ends first.
-func pause(ctx context.Context, d time.Duration) bool {
+func sleepContext(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-time.After(d):
 		return true

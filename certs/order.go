@@ -31,28 +31,28 @@ type caClient interface {
 // order is the input of caClient.issue.
 type order struct {
 	*settings
-	name    string
-	account *record
-	current *record // nil unless this is a renewal
+	name        string
+	account     *record
+	currentCert *record // nil unless this is a renewal
 	// announce sends an HTTP-01 or TLS-ALPN-01 challenge to all nodes and waits for their responses.
-	announce func(context.Context, challenge) error
+	announceChallenge func(context.Context, challenge) error
 	// hints are possible causes, which are added to the CA's error.
-	hints []string
+	likelyCauses []string
 	// failedValidations counts the order's challenges that the CA has refused or may still refuse.
 	failedValidations int
 	dnsMismatch       string // looked up after a failed validation
 }
 
 func (o *order) addHint(text string) {
-	if !slices.Contains(o.hints, text) {
-		o.hints = append(o.hints, text)
+	if !slices.Contains(o.likelyCauses, text) {
+		o.likelyCauses = append(o.likelyCauses, text)
 	}
 }
 
 // result builds the record for the certificate that the CA issued.
-func (o *order) result(accountURL string, blocks []byte) (*record, error) {
+func (o *order) issuedRecord(accountURL string, blocks []byte) (*record, error) {
 	h := header{Account: accountURL, Obtained: time.Now().UTC()}
-	h.key, h.Version = o.key(o.name), revisionOf(o.current).Version+1
+	h.key, h.Version = o.recordKey(o.name), revisionOf(o.currentCert).Version+1
 	r, err := newRecord(h, blocks)
 	if err == nil && !r.valid(time.Now()) {
 		return nil, errors.New("the new certificate has already expired: check this node's clock")
@@ -65,17 +65,17 @@ func (m *Manager) attemptOrder(ctx context.Context, name string, cause trigger) 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	o := &order{settings: m.settings.Load(), name: name}
-	k := o.key(name)
+	k := o.recordKey(name)
 	if err := m.beginClaim(k, cancel); err != nil {
 		return nil, err
 	}
 	defer m.endClaim(k)
-	_, _ = m.account(o.settings) // create it before concurrent claims; obtain reports any error
+	_, _ = m.getOrCreateAccount(o.settings) // create it before concurrent claims; obtain reports any error
 	if err := m.winClaim(ctx, o.settings, k, cause); err != nil {
 		return nil, err
 	}
-	o.current = m.store.get(k)
-	if cause == triggerScheduled && !o.urgent() {
+	o.currentCert = m.store.get(k)
+	if cause == triggerScheduled && !o.isUrgent() {
 		if err := m.failedValidations.get(k).checkDelay(func() string { return m.ca.dnsMismatch(ctx, o) }); err != nil {
 			return nil, m.failOrder(ctx, o, err)
 		}
@@ -90,15 +90,15 @@ func (m *Manager) attemptOrder(ctx context.Context, name string, cause trigger) 
 	}
 	m.recordOutcome(err)
 	if err != nil {
-		err = m.diagnose(ctx, o, err)
+		err = m.addLikelyCauses(ctx, o, err)
 		m.failedValidations.add(o, err.Error())
 		return nil, m.failOrder(ctx, o, err)
 	}
 	m.stats.Obtained.Add(1)
 	m.store.save(k)
-	m.log.Info("obtained a certificate", "name", name, "renewal", o.current != nil, "expires", r.certificate.Leaf.NotAfter)
-	m.publish(context.WithoutCancel(ctx), update{Records: [][]byte{r.encode(), o.account.encode()}})
-	return o.current, nil
+	m.log.Info("obtained a certificate", "name", name, "renewal", o.currentCert != nil, "expires", r.certificate.Leaf.NotAfter)
+	m.pushToPeers(context.WithoutCancel(ctx), update{Records: [][]byte{r.encode(), o.account.encode()}})
+	return o.currentCert, nil
 }
 
 func (m *Manager) obtain(ctx context.Context, o *order) (r *record, err error) {
@@ -107,11 +107,11 @@ func (m *Manager) obtain(ctx context.Context, o *order) (r *record, err error) {
 	if !validName(o.name) {
 		return nil, errors.New("the name is not a valid DNS name: write international names in their xn-- form")
 	}
-	if o.account, err = m.account(o.settings); err != nil {
+	if o.account, err = m.getOrCreateAccount(o.settings); err != nil {
 		return nil, err
 	}
 	m.store.save(o.account.key)
-	o.announce = func(ctx context.Context, c challenge) error { return m.announce(ctx, c, o.addHint) }
+	o.announceChallenge = func(ctx context.Context, c challenge) error { return m.announceChallenge(ctx, c, o.addHint) }
 	if r, err = m.ca.issue(ctx, o); !errors.Is(err, errAccountClosed) {
 		return r, err
 	}
@@ -124,17 +124,17 @@ func (m *Manager) obtain(ctx context.Context, o *order) (r *record, err error) {
 }
 
 // diagnose adds the likely causes to the error of an order.
-func (m *Manager) diagnose(ctx context.Context, o *order, err error) error {
+func (m *Manager) addLikelyCauses(ctx context.Context, o *order, err error) error {
 	if o.failedValidations > 0 {
 		if o.dnsMismatch = m.ca.dnsMismatch(ctx, o); o.dnsMismatch != "" {
 			err = fmt.Errorf("%s; %w", o.dnsMismatch, err)
 		}
 	}
-	if o.current == nil && o.coversHosts(o.name) {
+	if o.currentCert == nil && o.coversHosts(o.name) {
 		o.addHint("hosts under this wildcard have no certificate until it is issued: list them in acme.names to order them separately")
 	}
-	if _, unavailable := errors.AsType[unavailableError](err); !unavailable && len(o.hints) > 0 {
-		err = fmt.Errorf("%w; %s", err, strings.Join(o.hints, "; "))
+	if _, unavailable := errors.AsType[unavailableError](err); !unavailable && len(o.likelyCauses) > 0 {
+		err = fmt.Errorf("%w; %s", err, strings.Join(o.likelyCauses, "; "))
 	}
 	return err
 }
@@ -142,15 +142,15 @@ func (m *Manager) diagnose(ctx context.Context, o *order, err error) error {
 // failOrder starts the backoff on all nodes and returns the error to show to operators.
 func (m *Manager) failOrder(ctx context.Context, o *order, err error) error {
 	m.mu.Lock()
-	f := newFailure(o, m.jobs[o.key(o.name)].lastFailure(o.settings, o.current), err)
+	f := newFailure(o, m.jobs[o.recordKey(o.name)].lastFailure(o.settings, o.currentCert), err)
 	m.mu.Unlock()
 	validations := m.failedValidations.get(f.key)
-	if !o.urgent() {
-		f.Next = later(f.Next, validations.timeWhenAtMost(autoValidationsMax)) // older releases only read Next
+	if !o.isUrgent() {
+		f.Next = laterTime(f.Next, validations.timeWhenAtMost(autoValidationsMax)) // older releases only read Next
 	}
 	m.stats.Failures.Add(1)
 	m.recordFailure(f)
-	m.log.Error("cannot obtain a certificate", "name", o.name, "renewal", o.current != nil, "error", f.Message, "next_attempt", f.Next)
-	m.publish(ctx, update{Failure: f, Validations: validations})
+	m.log.Error("cannot obtain a certificate", "name", o.name, "renewal", o.currentCert != nil, "error", f.Message, "next_attempt", f.Next)
+	m.pushToPeers(ctx, update{Failure: f, Validations: validations})
 	return errors.New(f.Message)
 }

@@ -35,9 +35,9 @@ func storageEntryName(storageKey string) string {
 
 // memStorage implements certmagic.Storage. It is not safe for concurrent use.
 type memStorage struct {
-	entries         map[string][]byte
-	announce        func(context.Context, challenge) error
-	activeChallenge challenge
+	entries           map[string][]byte
+	announceChallenge func(context.Context, challenge) error
+	activeChallenge   challenge
 }
 
 // Store stores a value, or announces it if it is a challenge. certmagic starts the validation only
@@ -52,7 +52,7 @@ func (s *memStorage) Store(ctx context.Context, storageKey string, value []byte)
 		return err
 	}
 	s.activeChallenge = challenge{Type: c.Type, Name: c.Identifier.Value, Response: c.KeyAuthorization}
-	return s.announce(ctx, s.activeChallenge)
+	return s.announceChallenge(ctx, s.activeChallenge)
 }
 
 // Delete withdraws a challenge. It refuses to delete the account, or certmagic would register its own.
@@ -61,7 +61,7 @@ func (s *memStorage) Delete(ctx context.Context, storageKey string) error {
 		return fs.ErrPermission
 	}
 	s.activeChallenge.Done = true
-	return s.announce(ctx, s.activeChallenge)
+	return s.announceChallenge(ctx, s.activeChallenge)
 }
 
 func (s *memStorage) Load(_ context.Context, storageKey string) ([]byte, error) {

@@ -84,7 +84,7 @@ func TestBackoffEndsBeforeTheCertificateExpires(t *testing.T) {
 func TestWrongClockOfAPeerDoesNotExtendTheBackoff(t *testing.T) {
 	m := open(testNode("", t.TempDir()), configFor(testHost))
 	s := m.settings.Load()
-	m.recordFailure(&failure{key: s.key(testHost), Method: s.orderMethodHash, Next: time.Now().AddDate(1, 0, 0)})
+	m.recordFailure(&failure{key: s.recordKey(testHost), Method: s.orderMethodHash, Next: time.Now().AddDate(1, 0, 0)})
 	equal(t, "within the longest backoff", time.Until(m.FailingNames()[0].NextAttempt) <= backoffMax, true)
 }
 
@@ -160,13 +160,13 @@ func TestErrorsOfTheCA(t *testing.T) {
 		s.roots = x509.NewCertPool()
 		s.roots.AddCert(ca.Certificate())
 		issue := func() (unavailableError, bool) {
-			_, err := acmeClient{node, slog.New(slog.DiscardHandler)}.issue(t.Context(), &order{settings: s, name: testHost, account: must(m.account(s))})
+			_, err := acmeClient{node, slog.New(slog.DiscardHandler)}.issue(t.Context(), &order{settings: s, name: testHost, account: must(m.getOrCreateAccount(s))})
 			t.Log(err)
 			return errors.AsType[unavailableError](err)
 		}
 		err, unavailable := issue()
 		equal(t, fmt.Sprint(c, " unavailable"), unavailable, c.status != 400)
-		equal(t, fmt.Sprint(c, " Retry-After"), time.Until(err.until).Round(10*time.Minute) == time.Hour, c.retryAfter != "")
+		equal(t, fmt.Sprint(c, " Retry-After"), time.Until(err.retryAt).Round(10*time.Minute) == time.Hour, c.retryAfter != "")
 		ca.Close()
 		if !unavailable {
 			_, unavailable = issue()

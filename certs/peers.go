@@ -47,11 +47,11 @@ type update struct {
 // sharesKeys reports whether this node sends and accepts keys.
 func (m *Manager) sharesKeys() bool {
 	s := m.settings.Load()
-	return m.node.Cluster != nil && s.share && s.Enabled()
+	return m.node.Cluster != nil && s.shareWithPeers && s.Enabled()
 }
 
 func (m *Manager) livePeers() []cluster.Member {
-	if m.node.Cluster == nil || !m.settings.Load().share {
+	if m.node.Cluster == nil || !m.settings.Load().shareWithPeers {
 		return nil
 	}
 	return slices.DeleteFunc(m.node.Cluster.Members(), func(p cluster.Member) bool {
@@ -71,7 +71,7 @@ func callPeers[T any](ctx context.Context, m *Manager, timeout time.Duration, pa
 
 // publish sends an update to the peers. It first sends an empty one, so that no key reaches a node with
 // sharing disabled. A peer that misses the update catches up in sync.go or during its own claim.
-func (m *Manager) publish(ctx context.Context, u update) {
+func (m *Manager) pushToPeers(ctx context.Context, u update) {
 	ctx, cancel := context.WithTimeout(ctx, pushTimeout)
 	defer cancel()
 	var calls sync.WaitGroup
@@ -113,7 +113,7 @@ func (m *Manager) handler() http.Handler {
 	handle(mux, pathStatus, m.serveStatus)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch s := m.settings.Load(); {
-		case !s.share:
+		case !s.shareWithPeers:
 			http.Error(w, "it has server.tls.share: false", http.StatusForbidden)
 		case !s.Enabled() && r.URL.Path != pathChallenge && r.URL.Path != pathStatus:
 			http.Error(w, "it does not use ACME", http.StatusForbidden)
@@ -146,7 +146,7 @@ func (m *Manager) serveUpdate(from string, u update) (struct{}, error) {
 
 // merge applies and saves the new parts of an update.
 func (m *Manager) merge(from string, u update) {
-	for _, k := range m.receive(from, u.Records) {
+	for _, k := range m.receiveRecords(from, u.Records) {
 		m.store.save(k)
 	}
 	if u.Validations != nil {
@@ -160,7 +160,7 @@ func (m *Manager) merge(from string, u update) {
 // receive stores the valid, new records in memory. It returns the keys of all valid records, new or
 // not, because an account that this node proposed is saved only when a peer sends it back as the one in
 // use.
-func (m *Manager) receive(from string, records [][]byte) (keys []key) {
+func (m *Manager) receiveRecords(from string, records [][]byte) (keys []key) {
 	for _, data := range records {
 		r, err := decodeValidRecord(data)
 		kept := false

@@ -165,7 +165,7 @@ func (r *record) isTrusted(roots *x509.CertPool) bool {
 			return
 		}
 		leaf := r.certificate.Leaf
-		options := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool(), CurrentTime: later(time.Now(), leaf.NotBefore)}
+		options := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool(), CurrentTime: laterTime(time.Now(), leaf.NotBefore)}
 		for _, der := range r.certificate.Certificate[1:] {
 			if intermediate, err := x509.ParseCertificate(der); err == nil {
 				options.Intermediates.AddCert(intermediate)
@@ -177,14 +177,14 @@ func (r *record) isTrusted(roots *x509.CertPool) bool {
 	return r.trusted
 }
 
-func later(a, b time.Time) time.Time {
+func laterTime(a, b time.Time) time.Time {
 	if a.After(b) {
 		return a
 	}
 	return b
 }
 
-func earlier(a, b time.Time) time.Time {
+func earlierTime(a, b time.Time) time.Time {
 	if a.Before(b) {
 		return a
 	}

@@ -24,7 +24,7 @@ var errStillServed = errors.New("the old certificate is not revoked: it is serve
 // fails is retried in the background.
 func (m *Manager) Renew(ctx context.Context, name string, revoke bool) (Status, error) {
 	s := m.settings.Load()
-	k := s.key(canonical(name))
+	k := s.recordKey(canonicalName(name))
 	if !m.manages(s, k.Name) {
 		return Status{}, ErrUnknownName
 	}
@@ -54,7 +54,7 @@ func (m *Manager) Renew(ctx context.Context, name string, revoke bool) (Status, 
 // retryRevocations periodically revokes the certificates in m.pendingRevocations that are no longer
 // served.
 func (m *Manager) retryRevocations(ctx context.Context) {
-	for pause(ctx, revokeRetryInterval) {
+	for sleepContext(ctx, revokeRetryInterval) {
 		m.mu.Lock()
 		maps.DeleteFunc(m.pendingRevocations, func(r *record, _ *settings) bool { return !r.valid(time.Now()) })
 		pending := maps.Clone(m.pendingRevocations)
@@ -128,7 +128,7 @@ func (m *Manager) ReplaceAccount(ctx context.Context) error {
 			return err
 		}
 		m.store.save(account.key)
-		m.publish(ctx, update{Records: [][]byte{account.encode()}})
+		m.pushToPeers(ctx, update{Records: [][]byte{account.encode()}})
 	}
 	return nil
 }

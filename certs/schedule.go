@@ -33,7 +33,7 @@ type job struct {
 
 // lastFailure returns the failure that still applies, or nil.
 func (j *job) lastFailure(s *settings, current *record) *failure {
-	if j == nil || !j.failure.applies(s, current) {
+	if j == nil || !j.failure.isRelevant(s, current) {
 		return nil
 	}
 	return j.failure
@@ -47,7 +47,7 @@ func (j *job) dueAt(s *settings, current *record) time.Time {
 	case current == nil || current.revision == j.revisionToRevoke:
 		return time.Time{}
 	case j.ari.revision == current.revision && j.ari.info.HasWindow():
-		return earlier(j.ari.info.SelectedTime, current.renewAt())
+		return earlierTime(j.ari.info.SelectedTime, current.renewAt())
 	}
 	return current.renewAt()
 }
@@ -59,10 +59,10 @@ func (m *Manager) wake() {
 	}
 }
 
-func (m *Manager) schedule(ctx context.Context) {
+func (m *Manager) runScheduler(ctx context.Context) {
 	var orders sync.WaitGroup
 	defer orders.Wait()
-	for pause(ctx, scanIntervalMin) {
+	for sleepContext(ctx, scanIntervalMin) {
 		due, next := m.scanDueNames()
 		for _, d := range due[:min(len(due), ordersMax)] {
 			select {
@@ -103,30 +103,30 @@ func (m *Manager) scanDueNames() (due []dueName, next time.Time) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if now.Before(m.throttle.until) {
-		return nil, m.throttle.until
+	if now.Before(m.throttle.pausedUntil) {
+		return nil, m.throttle.pausedUntil
 	}
 	s := m.settings.Load()
-	candidates := m.peersLocked(func(p *peerState) bool { return p.digest != "" })
+	candidates := m.peersLocked(func(p *peerState) bool { return p.settingsDigest != "" })
 	for k, j := range m.jobs {
 		if !m.manages(s, k.Name) {
 			continue
 		}
 		current := m.store.get(k)
 		if at := j.dueAt(s, current); at.After(now) {
-			j.startAt, next = time.Time{}, earlier(next, at)
+			j.startAt, next = time.Time{}, earlierTime(next, at)
 			continue
 		}
 		failures := j.lastFailure(s, current).attempts()
 		if j.startAt.IsZero() {
 			// The ranks rotate with each failure: a node that cannot reach the CA must not always go first.
-			turn := (rank(m.node.Name, candidates, k.Name) + failures) % (len(candidates) + 1)
+			turn := (peersAheadOf(m.node.Name, candidates, k.Name) + failures) % (len(candidates) + 1)
 			j.startAt = now.Add(min(time.Duration(turn)*rankDelay, rankDelayMax))
 		}
 		switch {
 		case m.claims[k] != nil:
 		case j.startAt.After(now):
-			next = earlier(next, j.startAt)
+			next = earlierTime(next, j.startAt)
 		case current != nil:
 			due = append(due, dueName{k.Name, -1, j.startAt})
 		default:
@@ -138,7 +138,7 @@ func (m *Manager) scanDueNames() (due []dueName, next time.Time) {
 }
 
 // rank returns the number of peers that precede a node for a name.
-func rank(node string, peers []string, name string) (n int) {
+func peersAheadOf(node string, peers []string, name string) (n int) {
 	for _, peer := range peers {
 		if precedes(peer, node, name) {
 			n++

@@ -10,10 +10,10 @@ import (
 // recordToServe returns the record to serve for a configured name, or nil. It prefers valid to expired,
 // then publicly trusted to untrusted, then the record that the configuration selects.
 func (m *Manager) recordToServe(s *settings, name string) *record {
-	if !s.configured(name) {
+	if !s.hasName(name) {
 		return nil
 	}
-	preferred, other := m.store.best(name, s.caID), m.store.best(wildcardOf(name), s.caID)
+	preferred, other := m.store.bestCertificate(name, s.caID), m.store.bestCertificate(wildcardOf(name), s.caID)
 	now, roots := time.Now(), m.store.roots
 	if !other.valid(now) || other == preferred {
 		return preferred

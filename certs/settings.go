@@ -34,9 +34,9 @@ type Config struct {
 // settings is a prepared Config. It is immutable.
 type settings struct {
 	ACME
-	share bool
-	caID  string         // the CA's name in paths and records
-	roots *x509.CertPool // nil means the system roots
+	shareWithPeers bool
+	caID           string         // the CA's name in paths and records
+	roots          *x509.CertPool // nil means the system roots
 	// externalAccount is nil without EAB.
 	externalAccount *acme.EAB
 	// names holds the names that are ordered and served. wildcardCoveredHosts holds the hosts under a
@@ -50,8 +50,8 @@ type settings struct {
 }
 
 func newSettings(cfg Config, hasFile func(name string) bool) (*settings, error) {
-	s := &settings{ACME: cfg.ACME, share: cfg.Share, names: map[string]bool{}, wildcardCoveredHosts: map[string]bool{}}
-	s.CA, s.Delegate, s.Email = cmp.Or(s.CA, defaultCA), canonical(s.Delegate), strings.ToLower(strings.TrimSpace(s.Email))
+	s := &settings{ACME: cfg.ACME, shareWithPeers: cfg.Share, names: map[string]bool{}, wildcardCoveredHosts: map[string]bool{}}
+	s.CA, s.Delegate, s.Email = cmp.Or(s.CA, defaultCA), canonicalName(s.Delegate), strings.ToLower(strings.TrimSpace(s.Email))
 	s.caID = certmagic.StorageKeys.Safe((&certmagic.ACMEIssuer{CA: s.CA}).IssuerKey())
 	for _, name := range s.Names {
 		s.names[name] = true
@@ -113,7 +113,7 @@ func readMACKey(path string) (string, error) {
 func (s *settings) addHosts(hosts []string, hasFile func(name string) bool) {
 	var added []string
 	for _, name := range hosts {
-		if name = canonical(name); validName(name) && !s.names[name] && !hasFile(name) {
+		if name = canonicalName(name); validName(name) && !s.names[name] && !hasFile(name) {
 			s.names[name] = true
 			added = append(added, name)
 		}
@@ -126,7 +126,7 @@ func (s *settings) addHosts(hosts []string, hasFile func(name string) bool) {
 	}
 }
 
-func (s *settings) configured(name string) bool { return s.names[name] || s.wildcardCoveredHosts[name] }
+func (s *settings) hasName(name string) bool { return s.names[name] || s.wildcardCoveredHosts[name] }
 
 // coversHosts reports whether name is a wildcard that covers a host in s.wildcardCoveredHosts.
 func (s *settings) coversHosts(name string) bool {
@@ -134,7 +134,7 @@ func (s *settings) coversHosts(name string) bool {
 }
 
 // key identifies the configured CA's record for a name.
-func (s *settings) key(name string) key { return key{CA: s.caID, Name: name} }
+func (s *settings) recordKey(name string) key { return key{CA: s.caID, Name: name} }
 
 const nameBytesMax = 253
 
@@ -145,7 +145,7 @@ func validName(name string) bool {
 	return notAddress != nil && len(name) <= nameBytesMax && namePattern.MatchString(name)
 }
 
-func canonical(name string) string { return strings.TrimSuffix(strings.ToLower(name), ".") }
+func canonicalName(name string) string { return strings.TrimSuffix(strings.ToLower(name), ".") }
 
 func isWildcard(name string) bool { return strings.HasPrefix(name, "*.") }
 

@@ -14,7 +14,7 @@ const startupWait = 10 * time.Second
 // startup holds flags that are never cleared.
 type startup struct {
 	hasAllCertificates atomic.Bool // no certificate was missing
-	synced             atomic.Bool // the initial sync with the peers is done
+	initialSyncDone    atomic.Bool // the initial sync with the peers is done
 	// startedWithoutPeers means that no peer appeared in time and the node has no certificate. If peers
 	// appear later, it must still copy their certificates before they add it to DNS.
 	startedWithoutPeers atomic.Bool
@@ -24,18 +24,18 @@ type startup struct {
 func (m *Manager) Ready() bool { return m.startup.hasAllCertificates.Load() || m.caughtUp() }
 
 func (m *Manager) caughtUp() bool {
-	return m.startup.synced.Load() || !m.sharesKeys() || m.startup.startedWithoutPeers.Load() && len(m.livePeers()) == 0
+	return m.startup.initialSyncDone.Load() || !m.sharesKeys() || m.startup.startedWithoutPeers.Load() && len(m.livePeers()) == 0
 }
 
 // awaitingSeeds reports whether a node without certificates has not reached its seeds yet. They
 // probably have its certificates, and they cannot respond to its challenges.
 func (m *Manager) awaitingSeeds() bool {
-	return m.startup.startedWithoutPeers.Load() && !m.startup.synced.Load() && m.node.Cluster.Searching()
+	return m.startup.startedWithoutPeers.Load() && !m.startup.initialSyncDone.Load() && m.node.Cluster.Searching()
 }
 
 // advanceStartup updates the startup flags and reports whether the initial sync has just finished.
 func (m *Manager) advanceStartup(started time.Time, searching bool) bool {
-	if m.startup.synced.Load() {
+	if m.startup.initialSyncDone.Load() {
 		return false
 	}
 	m.mu.Lock()
@@ -48,11 +48,11 @@ func (m *Manager) advanceStartup(started time.Time, searching bool) bool {
 	}
 	switch {
 	case !m.sharesKeys(), peers > 0 && pending == 0 && membersKnown:
-		m.startup.synced.Store(true)
+		m.startup.initialSyncDone.Store(true)
 	case peers == 0 && membersKnown && missing < len(m.settings.Load().names):
-		m.startup.synced.Store(true)
+		m.startup.initialSyncDone.Store(true)
 	case peers == 0 && late: // a wiped seed knows no peers, so they must find it
 		m.startup.startedWithoutPeers.Store(true)
 	}
-	return m.startup.synced.Load()
+	return m.startup.initialSyncDone.Load()
 }

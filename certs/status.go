@@ -74,8 +74,8 @@ func (m *Manager) statusLocked(s *settings, name string) Status {
 	if r := m.recordToServe(s, name); r != nil {
 		st = Describe(name, SourceACME, r.certificate.Leaf)
 	}
-	current := m.store.get(s.key(name))
-	if f := m.jobs[s.key(name)].lastFailure(s, current); f != nil {
+	current := m.store.get(s.recordKey(name))
+	if f := m.jobs[s.recordKey(name)].lastFailure(s, current); f != nil {
 		st.LastError, st.NextAttempt = f.Message, f.Next
 	} else if current != nil {
 		st.NextAttempt = current.renewAt()

@@ -60,16 +60,16 @@ func (s *store) get(k key) *record {
 
 // best returns the certificate to serve, or nil. It prefers valid to expired, then publicly trusted to
 // untrusted, then the configured CA, then the newest.
-func (s *store) best(name, ca string) (best *record) {
+func (s *store) bestCertificate(name, ca string) (best *record) {
 	for _, r := range s.recordsForName(name) {
-		if r.certificate != nil && (best == nil || s.better(r, best, ca)) {
+		if r.certificate != nil && (best == nil || s.isPreferred(r, best, ca)) {
 			best = r
 		}
 	}
 	return best
 }
 
-func (s *store) better(a, b *record, ca string) bool {
+func (s *store) isPreferred(a, b *record, ca string) bool {
 	switch now := time.Now(); {
 	case a.valid(now) != b.valid(now):
 		return a.valid(now)

@@ -65,7 +65,7 @@ func TestDamagedRecordsCountAsMissing(t *testing.T) {
 		node := testNode("a", t.TempDir())
 		writeFile(t, filepath.Join(node.Data, "certs", testCAID, testHost+".pem"), data)
 		m := open(node, configFor(testHost))
-		m.receive("peer", [][]byte{data})
+		m.receiveRecords("peer", [][]byte{data})
 		equal(t, label+": damaged, rejected, stored", [3]uint64{m.stats.Damaged.Load(), m.stats.Rejected.Load(), uint64(m.store.count)}, [3]uint64{1, 1, 0})
 		want := receiveRecord(m, good)
 		equal(t, label+": replaced", servedSerial(open(node, configFor(testHost)), testHost), want)
@@ -102,7 +102,7 @@ func TestFailedWriteIsRetried(t *testing.T) {
 	equal(t, "served from memory", servedSerial(m, testHost), want)
 	equal(t, "reported", m.WriteError() != nil, true)
 	os.Remove(m.store.dir)
-	m.sweep(t.Context())
+	m.deleteExpired(t.Context())
 	equal(t, "error", m.WriteError(), nil)
 	equal(t, "after a restart", servedSerial(open(node, configFor(testHost)), testHost), want)
 }
@@ -122,7 +122,7 @@ func TestImport(t *testing.T) {
 	m := open(node, cfg)
 	equal(t, "wildcard", len(m.Certificates("a.wild.test")), 1)
 	equal(t, "damaged", m.stats.Damaged.Load(), 1)
-	equal(t, "account", must(m.account(m.settings.Load())).Sum, checksum(keyPEM))
+	equal(t, "account", must(m.getOrCreateAccount(m.settings.Load())).Sum, checksum(keyPEM))
 
 	os.Remove(m.store.path(key{testCAID, "*.wild.test"}))
 	keyPEM, chain = selfSigned(testHost, time.Now(), time.Hour)

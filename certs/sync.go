@@ -25,15 +25,15 @@ const (
 
 // peerState is the sync state of a live peer. It is guarded by Manager.mu.
 type peerState struct {
-	bootID       uint64
-	status       cluster.Status
-	syncing      bool
-	nextSync     time.Time
-	failingSince time.Time // zero if the last sync succeeded
+	bootID         uint64
+	status         cluster.Status
+	syncInProgress bool
+	nextSync       time.Time
+	failingSince   time.Time // zero if the last sync succeeded
 	// startupSyncDone means that startup no longer waits for this peer.
 	startupSyncDone bool
 	// digest is the peer's settings.digest; "" unless it shares certificates.
-	digest string
+	settingsDigest string
 }
 
 type compareRequest struct {
@@ -60,7 +60,7 @@ func (m *Manager) watchPeers(ctx context.Context) {
 	var syncs sync.WaitGroup
 	defer syncs.Wait()
 	started, wasReady := time.Now(), m.Ready()
-	for running := true; running; running = pause(ctx, peerInterval) {
+	for running := true; running; running = sleepContext(ctx, peerInterval) {
 		searching := m.node.Cluster.Searching() // read first: once it is false, the member list is complete
 		for name, p := range m.peersToSync() {
 			syncs.Go(func() {
@@ -96,8 +96,8 @@ func (m *Manager) peersToSync() map[string]*peerState {
 			p = new(peerState)
 			m.peers[member.Name] = p
 		}
-		if !p.syncing && (p.bootID != member.BootCount || p.status != member.Status || !now.Before(p.nextSync)) {
-			p.bootID, p.status, p.syncing, p.nextSync = member.BootCount, member.Status, true, now.Add(syncInterval)
+		if !p.syncInProgress && (p.bootID != member.BootCount || p.status != member.Status || !now.Before(p.nextSync)) {
+			p.bootID, p.status, p.syncInProgress, p.nextSync = member.BootCount, member.Status, true, now.Add(syncInterval)
 			due[member.Name] = p
 		}
 	}
@@ -107,7 +107,7 @@ func (m *Manager) peersToSync() map[string]*peerState {
 func (m *Manager) finishSync(p *peerState, digest string, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	p.syncing, p.digest = false, digest
+	p.syncInProgress, p.settingsDigest = false, digest
 	if err == nil || isSharingDisabled(err) {
 		p.startupSyncDone, p.failingSince = true, time.Time{}
 		return
@@ -143,7 +143,7 @@ func (m *Manager) syncWith(ctx context.Context, node string) (string, error) {
 		if err := m.call(ctx, node, pathFetch, batch, &u); err != nil {
 			return "", err
 		}
-		m.receive(node, u.Records)
+		m.receiveRecords(node, u.Records)
 	}
 	return theirs.Settings, nil
 }
@@ -162,8 +162,8 @@ func (m *Manager) recordsDigest() (digest uint64) {
 
 func (m *Manager) serveCompare(from string, request compareRequest) (compareResponse, error) {
 	m.mu.Lock()
-	if p := m.peers[from]; p != nil && p.digest != request.Settings {
-		p.digest, p.nextSync = request.Settings, time.Time{}
+	if p := m.peers[from]; p != nil && p.settingsDigest != request.Settings {
+		p.settingsDigest, p.nextSync = request.Settings, time.Time{}
 	}
 	m.mu.Unlock()
 	response := compareResponse{Settings: m.settings.Load().digest}

@@ -15,8 +15,8 @@ const (
 
 // throttle pauses automatic orders, but not those of operators. It is guarded by Manager.mu.
 type throttle struct {
-	failures int // failures not specific to a name; any other outcome subtracts one
-	until    time.Time
+	failures    int // failures not specific to a name; any other outcome subtracts one
+	pausedUntil time.Time
 }
 
 // recordOutcome updates the throttle. Only failures that are not specific to a name count.
@@ -31,6 +31,6 @@ func (m *Manager) recordOutcome(err error) {
 		return
 	}
 	if t.failures = min(t.failures+1, throttleThreshold); t.failures == throttleThreshold {
-		t.until = time.Now().Add(throttlePause)
+		t.pausedUntil = time.Now().Add(throttlePause)
 	}
 }

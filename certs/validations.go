@@ -115,11 +115,11 @@ func (l *validationLog) add(o *order, message string) {
 	if o.failedValidations == 0 {
 		return
 	}
-	v := &failedValidations{key: o.key(o.name), DNSMismatch: o.dnsMismatch, Message: message}
+	v := &failedValidations{key: o.recordKey(o.name), DNSMismatch: o.dnsMismatch, Message: message}
 	at := time.Now().UTC()
 	if old := l.get(v.key); old != nil {
 		v.Times = old.Times
-		at = later(at, old.Times[len(old.Times)-1].Add(time.Millisecond)) // a peer's clock may be ahead
+		at = laterTime(at, old.Times[len(old.Times)-1].Add(time.Millisecond)) // a peer's clock may be ahead
 	}
 	v.Times = slices.Concat(v.Times, slices.Repeat([]time.Time{at}, o.failedValidations))
 	v.Times = v.Times[max(len(v.Times)-caValidationsMax, 0):]
@@ -149,7 +149,7 @@ func (l *validationLog) put(v *failedValidations) {
 }
 
 // sweep deletes the counts that have expired.
-func (l *validationLog) sweep() {
+func (l *validationLog) deleteExpired() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for k, v := range l.byKey {
@@ -162,8 +162,8 @@ func (l *validationLog) sweep() {
 
 // urgent reports whether delaying the order could let the current certificate expire. That is common
 // with the short lifetimes of private CAs, which have no validation limit.
-func (o *order) urgent() bool {
-	return o.current.valid(time.Now()) && time.Until(o.current.certificate.Leaf.NotAfter) < urgentWindow
+func (o *order) isUrgent() bool {
+	return o.currentCert.valid(time.Now()) && time.Until(o.currentCert.certificate.Leaf.NotAfter) < urgentWindow
 }
 
 // checkDelay returns the reason why an automatic order must wait, or nil. A DNS mismatch alone never

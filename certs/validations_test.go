@@ -140,7 +140,7 @@ func TestDelayEndsBeforeTheCertificateExpires(t *testing.T) {
 func TestValidationCountResetsWhenTheClockIsSetBack(t *testing.T) {
 	m := open(testNode("", t.TempDir()), configFor(testHost))
 	o := &order{settings: m.settings.Load(), name: testHost, failedValidations: 1}
-	k := o.key(testHost)
+	k := o.recordKey(testHost)
 	m.failedValidations.byKey[k] = &failedValidations{key: k, Times: slices.Repeat([]time.Time{time.Now().AddDate(1, 0, 0)}, 4)}
 	equal(t, "count", m.failedValidations.get(k), nil)
 	m.failedValidations.add(o, "refused")
@@ -176,7 +176,7 @@ func TestInvalidCountsAreIgnored(t *testing.T) {
 			equal(t, "write error", writePrivate(m.failedValidations.path(k), data), nil)
 			loaded := open(node, configFor(testHost))
 			equal(t, name+" in a file", loaded.failedValidations.get(k), nil)
-			loaded.sweep(t.Context())
+			loaded.deleteExpired(t.Context())
 			_, err := os.Stat(m.failedValidations.path(k))
 			equal(t, name+": the file is deleted", os.IsNotExist(err), true)
 		}

@@ -61,13 +61,13 @@ func TestACMEChallengesThroughOwnDNS(t *testing.T) {
 	full(t)
 	listen, addrs := freeAddresses(t, "127.0.0.1", "127.0.0.1"), freeAddresses(t, "127.0.0.1", "127.0.0.1")
 	ca := startCA(t, addrs[0], freeAddress(t), freeAddress(t), longLifetime)
-	directory, root := ca.directory, ca.root
+	directory, root := ca.directoryURL, ca.root
 	var nodes []*node
 	for i := range 2 {
 		n := newNode(t)
 		text := strings.NewReplacer("{name}", string(rune('a'+i)), "{listen}", listen[i], "{seed}", listen[0], "{dns}", addrs[i], "{ca}", directory, "{root}", root).Replace(dnsChallengeConfig)
-		file := filepath.Join(n.data, "edge.yaml")
-		writeFile(t, file, n.expand(text))
+		file := filepath.Join(n.dataDir, "edge.yaml")
+		writeFile(t, file, n.expandPlaceholders(text))
 		n.args = []string{"serve", "--config", file}
 		n.start(t)
 		nodes = append(nodes, n)
@@ -91,7 +91,7 @@ func TestACMEChallengesThroughOwnDNS(t *testing.T) {
 	const challenge, own = "_acme-challenge.cdn.example.", "_own.cdn.example."
 	eventually(t, "proofs are taken away again", func() bool { return len(queryTXT(t, addrs[0], challenge))+len(queryTXT(t, addrs[1], challenge)) == 0 })
 
-	edge(t, "dns", "txt", "put", own, "one", "two", "--data", nodes[1].data)
+	edge(t, "dns", "txt", "put", own, "one", "two", "--data", nodes[1].dataDir)
 	want := []string{"one", "two"}
 	everywhere := func(want []string) func() bool {
 		return func() bool {
@@ -103,12 +103,12 @@ func TestACMEChallengesThroughOwnDNS(t *testing.T) {
 	nodes[0].wait(t)
 	nodes[0].start(t)
 	eventually(t, "they are there after a restart", everywhere(want))
-	edge(t, "dns", "txt", "put", own, "two", "--data", nodes[0].data)
+	edge(t, "dns", "txt", "put", own, "two", "--data", nodes[0].dataDir)
 	eventually(t, "one is gone everywhere", everywhere([]string{"two"}))
-	if out := edge(t, "dns", "txt", "--data", nodes[1].data); !strings.Contains(out, own) || !strings.Contains(out, `["two"]`) {
+	if out := edge(t, "dns", "txt", "--data", nodes[1].dataDir); !strings.Contains(out, own) || !strings.Contains(out, `["two"]`) {
 		t.Errorf("edge dns txt:\n%s", out)
 	}
-	edge(t, "dns", "txt", "delete", own, "--data", nodes[1].data)
+	edge(t, "dns", "txt", "delete", own, "--data", nodes[1].dataDir)
 	eventually(t, "all are gone", everywhere(nil))
 }
 

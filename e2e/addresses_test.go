@@ -45,7 +45,7 @@ func startOnMachine(t *testing.T, m *machine, config string) *node {
 	t.Helper()
 	n := newNode(t)
 	file := filepath.Join(t.TempDir(), "edge.yaml")
-	writeFile(t, file, n.expand(config))
+	writeFile(t, file, n.expandPlaceholders(config))
 	m.start(t, filepath.Join(binDir, "origin"), "--listen", "10.0.0.1:9000")
 	n.process = m.start(t, n.program, "serve", "--config", file)
 	eventually(t, "edge is ready", func() bool {

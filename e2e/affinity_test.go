@@ -128,7 +128,7 @@ func TestApplicationBehindAShield(t *testing.T) {
 	}
 	pins := map[string]string{}
 	for _, i := range []int{2, 1, 0} {
-		c.nodes[i].edit(t, "{shield:", "{"+e.settings("cookie: pin")+", slow_start: 0s, stall_timeout: 1s, shield:")
+		c.nodes[i].editConfig(t, "{shield:", "{"+e.settings("cookie: pin")+", slow_start: 0s, stall_timeout: 1s, shield:")
 		eventually(t, "the node has reloaded", func() bool {
 			req := request(i, "/", "pin=unknown")
 			req.Method = "POST"

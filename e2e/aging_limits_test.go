@@ -60,7 +60,7 @@ func (c *agingCluster) checkResourceUsage(young processUsage) {
 	}
 	for _, n := range c.nodes {
 		c.stop(n)
-		backdateFiles(c.t, filepath.Join(n.data, "publish"), 3*time.Hour) // unused files are kept for two hours
+		backdateFiles(c.t, filepath.Join(n.dataDir, "publish"), 3*time.Hour) // unused files are kept for two hours
 		c.start(n)
 		if replayed := metricSum(c.t, n.node, "edge_purge_replayed_total"); replayed > 0 {
 			c.t.Errorf("%s replayed %v swept purges", n.name, replayed)
@@ -94,7 +94,7 @@ func (c *agingCluster) unsweptPurges(n *clusterNode) []string {
 			Purges []purgeReceipt
 			Next   string
 		}
-		if status := n.api(c.t, "GET", path, "", &page); status != 200 || len(page.Purges) == 0 {
+		if status := n.callAPI(c.t, "GET", path, "", &page); status != 200 || len(page.Purges) == 0 {
 			return []string{fmt.Sprint("no receipts: status ", status)}
 		}
 		for _, r := range page.Purges {
@@ -148,7 +148,7 @@ func (c *agingCluster) fileLimits() []fileLimit {
 // excessFiles reports the kinds of file that exceed their limit, and files that have no limit.
 func (c *agingCluster) excessFiles(n *clusterNode) (excess []string) {
 	sizes := map[string]int{}
-	fs.WalkDir(os.DirFS(n.data), ".", func(name string, entry fs.DirEntry, err error) error {
+	fs.WalkDir(os.DirFS(n.dataDir), ".", func(name string, entry fs.DirEntry, err error) error {
 		if err == nil && !entry.IsDir() {
 			if info, err := entry.Info(); err == nil { // it may have been removed
 				sizes[name] = int(info.Size())

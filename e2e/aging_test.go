@@ -118,7 +118,7 @@ func (c *agingCluster) newNode() *clusterNode {
 // configure writes a node's configuration file, each time with a new origin name and host name.
 func (c *agingCluster) configure(n *clusterNode) {
 	file := n.args[2]
-	writeFile(c.t, file+".new", n.expand(fmt.Sprintf(`node: %s
+	writeFile(c.t, file+".new", n.expandPlaceholders(fmt.Sprintf(`node: %s
 data: "{data}"
 server: {http: ["{http}"], https: [], access_log: {format: "off"}}
 admin: {listen: "{admin}"}
@@ -141,7 +141,7 @@ func (c *agingCluster) start(n *clusterNode) {
 }
 
 func (c *agingCluster) stop(n *clusterNode) {
-	for _, pid := range n.processes() {
+	for _, pid := range n.runningPIDs() {
 		syscall.Kill(pid, syscall.SIGTERM)
 	}
 	n.wait(c.t)
@@ -203,14 +203,14 @@ func (c *agingCluster) publish() {
 func (c *agingCluster) reload() {
 	n := c.randomNode()
 	c.configure(n)
-	edge(c.t, "reload", "--data", n.data)
+	edge(c.t, "reload", "--data", n.dataDir)
 	c.request(n, "GET", fmt.Sprintf("h%d.example.com", c.lastUniqueID), "/")
 }
 
 func (c *agingCluster) restart() {
 	n := c.nodes[1+c.rng.IntN(2)]
 	n.restart(c.t)
-	eventually(c.t, "the old process exits", func() bool { return len(n.processes()) == 1 })
+	eventually(c.t, "the old process exits", func() bool { return len(n.runningPIDs()) == 1 })
 }
 
 func (c *agingCluster) stopAndStart() {
@@ -222,7 +222,7 @@ func (c *agingCluster) stopAndStart() {
 
 func (c *agingCluster) replaceNode() {
 	c.stop(c.nodes[2])
-	noError(c.t, os.RemoveAll(c.nodes[2].data))
+	noError(c.t, os.RemoveAll(c.nodes[2].dataDir))
 	c.nodes[2] = c.newNode()
 	c.configure(c.nodes[2])
 	c.start(c.nodes[2])
@@ -239,7 +239,7 @@ func (c *agingCluster) awaitMembers() {
 					Silent []string
 				}
 			}
-			n.api(c.t, "GET", "/v1/status", "", &status)
+			n.callAPI(c.t, "GET", "/v1/status", "", &status)
 			return status.Cluster.Phase == "serving" && status.Cluster.Alive == len(c.nodes) && len(status.Cluster.Silent) == 0
 		})
 	}

@@ -37,11 +37,11 @@ const (
 // testCA is the pebble ACME server, behind a proxy in which a test can intercept requests.
 type testCA struct {
 	*process
-	directory, root, management string
-	client                      *http.Client
-	connections                 atomic.Int64 // open at the proxy
-	challengeType               atomic.Value // if set, the only type that the CA offers
-	middleware                  atomic.Pointer[caMiddleware]
+	directoryURL, root, managementURL string
+	client                            *http.Client
+	openConns                         atomic.Int64 // open at the proxy
+	challengeType                     atomic.Value // if set, the only type that the CA offers
+	middleware                        atomic.Pointer[caMiddleware]
 }
 
 type caMiddleware func(w http.ResponseWriter, r *http.Request, pebble http.Handler)
@@ -89,10 +89,10 @@ func pebbleCommand(t *testing.T, resolver string, lifetime time.Duration, settin
 func startPebble(t *testing.T, resolver, httpAddr, httpsAddr string, lifetime time.Duration, requireBinding bool) *testCA {
 	t.Helper()
 	dir, listen := t.TempDir(), freeAddress(t)
-	ca := &testCA{management: freeAddress(t), root: filepath.Join(dir, "proxy.pem")}
+	ca := &testCA{managementURL: freeAddress(t), root: filepath.Join(dir, "proxy.pem")}
 	ca.client = &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
 	ca.process = start(t, "env", pebbleCommand(t, resolver, lifetime, map[string]any{
-		"listenAddress": listen, "managementListenAddress": ca.management, "domainBlocklist": []string{blockedName},
+		"listenAddress": listen, "managementListenAddress": ca.managementURL, "domainBlocklist": []string{blockedName},
 		"httpPort": netip.MustParseAddrPort(httpAddr).Port(), "tlsPort": netip.MustParseAddrPort(httpsAddr).Port(),
 		"externalAccountBindingRequired": requireBinding, "externalAccountMACKeys": map[string]string{externalAccountID: externalAccountKey},
 	})...)
@@ -113,11 +113,11 @@ func startPebble(t *testing.T, resolver, httpAddr, httpsAddr string, lifetime ti
 	}))
 	proxy.EnableHTTP2, proxy.Config.ErrorLog = true, quiet
 	proxy.Config.ConnState = func(_ net.Conn, state http.ConnState) {
-		ca.connections.Add(map[http.ConnState]int64{http.StateNew: 1, http.StateClosed: -1}[state])
+		ca.openConns.Add(map[http.ConnState]int64{http.StateNew: 1, http.StateClosed: -1}[state])
 	}
 	proxy.StartTLS()
 	t.Cleanup(proxy.Close)
-	ca.directory = proxy.URL + "/dir"
+	ca.directoryURL = proxy.URL + "/dir"
 	writeFile(t, ca.root, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: proxy.Certificate().Raw})))
 	return ca
 }
@@ -140,7 +140,7 @@ func (ca *testCA) filterChallenges(resp *http.Response) error {
 }
 
 func (ca *testCA) isRevoked(serial string) bool {
-	resp := must(ca.client.Get("https://" + ca.management + "/cert-status-by-serial/" + serial))
+	resp := must(ca.client.Get("https://" + ca.managementURL + "/cert-status-by-serial/" + serial))
 	defer resp.Body.Close()
 	return strings.Contains(string(must(io.ReadAll(resp.Body))), `"Revoked"`)
 }

@@ -31,7 +31,7 @@ type certFleet struct {
 type certNode struct {
 	*node
 	name, ip, advertise string
-	acme, tls           string // YAML settings of these sections
+	acmeYAML, tlsYAML   string // YAML settings of these sections
 }
 
 // addressWithPortOf returns the node's IP address with the port of addr.
@@ -48,23 +48,23 @@ func newCertFleet(t *testing.T, size int, lifetime time.Duration) *certFleet {
 	f.resolver = startResolver(t, f.dns)
 	f.ca = startCA(t, f.resolver, f.http, f.https, lifetime)
 	for range size {
-		f.add()
+		f.addNode()
 	}
 	return f
 }
 
-func (f *certFleet) add() *certNode {
+func (f *certFleet) addNode() *certNode {
 	number := len(f.nodes) + 1
 	n := &certNode{node: newNode(f.t), name: fmt.Sprint("n", number), ip: fmt.Sprint("127.0.0.", number)}
 	n.http, n.https, n.advertise = n.addressWithPortOf(f.http), n.addressWithPortOf(f.https), n.addressWithPortOf(f.cluster)
-	n.acme = fmt.Sprintf("hosts: true, delegate: cdn.example, resolvers: [%q]", f.resolver)
+	n.acmeYAML = fmt.Sprintf("hosts: true, delegate: cdn.example, resolvers: [%q]", f.resolver)
 	n.args = []string{"serve", "--config", filepath.Join(f.t.TempDir(), "edge.yaml")}
 	f.nodes = append(f.nodes, n)
 	return n
 }
 
 func (f *certFleet) writeConfig(n *certNode) {
-	writeFile(f.t, n.args[2]+".new", n.expand(fmt.Sprintf(`node: %s
+	writeFile(f.t, n.args[2]+".new", n.expandPlaceholders(fmt.Sprintf(`node: %s
 data: "{data}"
 server:
   http: ["{http}"]
@@ -79,7 +79,7 @@ dns:
   response_limits: {off: true}
   leave: {cold: false}
   zones: [{name: cdn.example, name_servers: [ns1.example.net], dynamic: [{name: first, sites: [n1]}, {name: all, answers: 8, answer_sites: 8}]}]
-`, n.name, f.ca.directory, f.ca.root, n.acme, n.tls, n.addressWithPortOf(f.cluster), n.advertise, f.nodes[0].advertise, n.ip, f.origin, must(json.Marshal(f.hosts)), f.hostSettings, n.addressWithPortOf(f.dns))))
+`, n.name, f.ca.directoryURL, f.ca.root, n.acmeYAML, n.tlsYAML, n.addressWithPortOf(f.cluster), n.advertise, f.nodes[0].advertise, n.ip, f.origin, must(json.Marshal(f.hosts)), f.hostSettings, n.addressWithPortOf(f.dns))))
 	if err := os.Rename(n.args[2]+".new", n.args[2]); err != nil {
 		f.t.Fatal(err)
 	}
@@ -90,7 +90,7 @@ func (f *certFleet) start() *certFleet {
 	f.t.Helper()
 	for _, n := range f.nodes {
 		if n.process == nil || !n.running() {
-			f.launch(n)
+			f.startNode(n)
 		}
 	}
 	for _, n := range f.nodes {
@@ -99,7 +99,7 @@ func (f *certFleet) start() *certFleet {
 	return f
 }
 
-func (f *certFleet) launch(n *certNode) {
+func (f *certFleet) startNode(n *certNode) {
 	f.writeConfig(n)
 	n.process = start(f.t, n.program, n.args...)
 }
@@ -124,7 +124,7 @@ func (f *certFleet) addHosts(nodes []*certNode, names ...string) {
 
 // serial returns the serial number of the certificate that the node serves for name, or "" if it serves
 // no valid one.
-func (n *certNode) serial(name string) string {
+func (n *certNode) servedSerial(name string) string {
 	name = strings.Replace(name, "*", "any", 1)
 	conn, err := tls.DialWithDialer(&net.Dialer{Timeout: waitTimeout}, "tcp", n.https, &tls.Config{ServerName: name, InsecureSkipVerify: true})
 	if err != nil {
@@ -147,7 +147,7 @@ func (f *certFleet) awaitCertificate(limit time.Duration, name, old string) stri
 		serials = nil
 		for _, n := range f.nodes {
 			if n.running() {
-				serials = append(serials, n.serial(name))
+				serials = append(serials, n.servedSerial(name))
 			}
 		}
 		if old != "" && slices.Contains(serials, "") {
@@ -171,7 +171,7 @@ func (f *certFleet) awaitOrderingNode(name string) *certNode {
 }
 
 func (f *certFleet) listCertificates(n *certNode) (list certs.List) {
-	if err := json.Unmarshal([]byte(edge(f.t, "certs", "--json", "--data", n.data)), &list); err != nil {
+	if err := json.Unmarshal([]byte(edge(f.t, "certs", "--json", "--data", n.dataDir)), &list); err != nil {
 		f.t.Fatal(err)
 	}
 	return list
@@ -191,8 +191,8 @@ func (f *certFleet) awaitFailure(n *certNode) certs.Entry {
 // runExpectingFailure runs an edge command that must exit with 1, and returns its output.
 func (f *certFleet) runExpectingFailure(n *certNode, args ...string) string {
 	f.t.Helper()
-	stdout, stderr, code := run(f.t, n.program, append(args, "--data", n.data)...)
-	f.want(fmt.Sprint("exit code of ", args), code, 1)
+	stdout, stderr, code := run(f.t, n.program, append(args, "--data", n.dataDir)...)
+	f.wantEqual(fmt.Sprint("exit code of ", args), code, 1)
 	return stdout + stderr
 }
 
@@ -201,7 +201,7 @@ func (f *certFleet) runExpectingFailure(n *certNode, args ...string) string {
 func (f *certFleet) renew(n *certNode, name string) {
 	f.t.Helper()
 	eventually(f.t, "the previous order has ended", func() bool {
-		stdout, stderr, code := run(f.t, n.program, "certs", "renew", name, "--data", n.data)
+		stdout, stderr, code := run(f.t, n.program, "certs", "renew", name, "--data", n.dataDir)
 		if code != 0 && !strings.Contains(stderr, "already being ordered") {
 			f.t.Fatalf("edge certs renew %s: exit code %d\n%s%s", name, code, stdout, stderr)
 		}
@@ -209,7 +209,7 @@ func (f *certFleet) renew(n *certNode, name string) {
 	})
 }
 
-func (f *certFleet) want(what string, got, want any) {
+func (f *certFleet) wantEqual(what string, got, want any) {
 	f.t.Helper()
 	if got != want {
 		f.t.Errorf("%s: %v, want %v", what, got, want)

@@ -29,7 +29,7 @@ func startStandaloneNode(t *testing.T, listeners, hosts string) (f *certFleet, n
 	f = newCertFleet(t, 1, longLifetime)
 	n = f.nodes[0]
 	write := func(tls string) {
-		writeFile(t, n.args[2], n.expand(fmt.Sprintf(`data: "{data}"
+		writeFile(t, n.args[2], n.expandPlaceholders(fmt.Sprintf(`data: "{data}"
 server: {%s, tls: {unknown: refuse, %s}}
 admin: {listen: "{admin}"}
 origins: {o: {directory: %q}}
@@ -39,8 +39,8 @@ hosts: [%s]
 	write("")
 	n.start(t)
 	return f, n, func(names string) {
-		write(fmt.Sprintf("acme: {ca: %q, ca_root: %q, resolvers: [%q], email: ops@example.com, names: [%s]}", f.ca.directory, f.ca.root, f.resolver, names))
-		edge(t, "reload", "--data", n.data)
+		write(fmt.Sprintf("acme: {ca: %q, ca_root: %q, resolvers: [%q], email: ops@example.com, names: [%s]}", f.ca.directoryURL, f.ca.root, f.resolver, names))
+		edge(t, "reload", "--data", n.dataDir)
 	}
 }
 
@@ -57,7 +57,7 @@ func TestCertsChallengesPrecedeRedirectsAndAccessChecks(t *testing.T) {
 			f.ca.challengeType.Store(challenge)
 			reload(strings.Join(names, ","))
 			eventually(t, "all names have a certificate", func() bool { return metric(t, n.node, "edge_tls_acme_obtained_total") == 4 })
-			f.want("orders", f.ca.orderCount(), 4)
+			f.wantEqual("orders", f.ca.orderCount(), 4)
 		})
 	}
 }
@@ -79,14 +79,14 @@ func TestCertsRenewalFailsBecauseDNSMoved(t *testing.T) {
 		w.WriteMsg(reply)
 	})
 	f.ca = startCA(t, f.resolver, f.http, f.https, 15*time.Second)
-	n := f.add()
+	n := f.addNode()
 	f.start()
 	eventuallyWithin(t, 2*waitTimeout, "a certificate", func() bool { return metric(t, n.node, "edge_tls_acme_obtained_total") > 0 })
 	pointsTo.Store("127.0.0.9")
 	eventuallyWithin(t, 3*waitTimeout, "a renewal fails", func() bool { return metric(t, n.node, "edge_tls_acme_failures_total") > 0 })
 	f.awaitFailure(n)
 	eventually(t, "edge status names the cause", func() bool {
-		status, _, _ := run(t, n.program, "status", "--data", n.data)
+		status, _, _ := run(t, n.program, "status", "--data", n.dataDir)
 		return strings.Contains(status, "cannot renew the certificate for "+name+": "+name+" points to 127.0.0.9, not to a known address of a node; the CA reports")
 	})
 }
@@ -102,39 +102,39 @@ func TestCertsOfASingleNode(t *testing.T) {
 	f.awaitCertificate(waitTimeout, b, "")
 	wantAll(t, f.awaitFailure(n).LastError, "rejectedIdentifier")
 	n.awaitOutput(t, `"ERROR","msg":"cannot obtain a certificate","name":"`+blockedName)
-	f.want("certificate of the refused name", n.serial(blockedName), "")
-	f.want("missing", value("acme_missing_certificates"), 1)
-	f.want("failures", value("acme_failures_total"), 1)
+	f.wantEqual("certificate of the refused name", n.servedSerial(blockedName), "")
+	f.wantEqual("missing", value("acme_missing_certificates"), 1)
+	f.wantEqual("failures", value("acme_failures_total"), 1)
 	expires := value(`certificate_expiry_timestamp_seconds{key="ecdsa",name="` + a + `"}`)
-	f.want("expiry", time.Until(time.Unix(int64(expires), 0)).Round(time.Hour), longLifetime)
+	f.wantEqual("expiry", time.Until(time.Unix(int64(expires), 0)).Round(time.Hour), longLifetime)
 
 	f.renew(n, a)
 	renewed := f.awaitCertificate(waitTimeout, a, first)
-	f.want("obtained, with the renewal", value("acme_obtained_total"), 3)
+	f.wantEqual("obtained, with the renewal", value("acme_obtained_total"), 3)
 
 	// A 429 for one name does not delay others either. Reloads keep the certificates of unchanged
 	// names.
 	f.ca.refuseOnce("/order-plz", 429, "rateLimited", "1")
 	began := time.Now()
 	reload(a + "," + limited)
-	f.want("the next attempt is a minute away", f.awaitFailure(n).NextAttempt.Sub(began) >= 59*time.Second, true)
+	f.wantEqual("the next attempt is a minute away", f.awaitFailure(n).NextAttempt.Sub(began) >= 59*time.Second, true)
 	reload(a + "," + limited + "," + c)
 	eventually(t, "the added name is served", func() bool {
-		f.want("certificate during the reload", n.serial(a), renewed)
-		return n.serial(c) != ""
+		f.wantEqual("certificate during the reload", n.servedSerial(a), renewed)
+		return n.servedSerial(c) != ""
 	})
-	f.want("certificate of the removed name", n.serial(b), "")
-	f.want("certificate of the limited name", n.serial(limited), "")
+	f.wantEqual("certificate of the removed name", n.servedSerial(b), "")
+	f.wantEqual("certificate of the limited name", n.servedSerial(limited), "")
 	eventually(t, "an operator may order after Retry-After", func() bool {
-		_, _, code := run(t, n.program, "certs", "renew", limited, "--data", n.data)
+		_, _, code := run(t, n.program, "certs", "renew", limited, "--data", n.dataDir)
 		return code == 0
 	})
 
 	n.kill()
 	f.ca.kill()
 	n.start(t)
-	f.want("certificate after a restart without the CA", n.serial(a), renewed)
-	f.want("missing after the restart", value("acme_missing_certificates"), 0)
+	f.wantEqual("certificate after a restart without the CA", n.servedSerial(a), renewed)
+	f.wantEqual("missing after the restart", value("acme_missing_certificates"), 0)
 }
 
 func TestCertsProtectedSiteWithRealClients(t *testing.T) {
@@ -155,7 +155,7 @@ func TestCertsProtectedSiteWithRealClients(t *testing.T) {
 	f.awaitOrderingNode(customerName)
 	f.addHosts(f.nodes[:1])
 	serial, root := f.awaitCertificate(waitTimeout, customerName, ""), filepath.Join(t.TempDir(), "root.pem")
-	response := must(f.ca.client.Get("https://" + f.ca.management + "/roots/0"))
+	response := must(f.ca.client.Get("https://" + f.ca.managementURL + "/roots/0"))
 	defer response.Body.Close()
 	writeFile(t, root, string(must(io.ReadAll(response.Body))))
 
@@ -175,23 +175,23 @@ func TestCertsProtectedSiteWithRealClients(t *testing.T) {
 			wantAll(t, client("openssl", "s_client", "-tls1_2", "-connect", n.https, "-servername", customerName, "-verify_hostname", customerName, "-CAfile", root), "Verified peername: "+customerName)
 			_, port, _ := net.SplitHostPort(n.https)
 			wantAll(t, client("gtlsclient", "--sni="+customerName, "--no-quic-dump", "--exit-on-all-streams-close", n.ip, port, "https://"+page), "[:status: 401]")
-			f.want("certificate of "+n.name, n.serial(customerName), serial)
+			f.wantEqual("certificate of "+n.name, n.servedSerial(customerName), serial)
 		}
 	}
 	check("fetch 1")
 	f.renew(f.nodes[0], customerName)
 	serial = f.awaitCertificate(waitTimeout, customerName, serial)
-	edge(t, "purge", "--data", f.nodes[1].data, "https://"+page)
-	edge(t, "reload", "--data", f.nodes[0].data)
+	edge(t, "purge", "--data", f.nodes[1].dataDir, "https://"+page)
+	edge(t, "reload", "--data", f.nodes[0].dataDir)
 	check("fetch 2")
 	f.ca.kill()
 	f.nodes[1].signal(t, syscall.SIGTERM)
 	f.nodes[1].wait(t)
 	f.start()
 	check("fetch 2")
-	f.want("orders", f.ca.orderCount(), 2)
+	f.wantEqual("orders", f.ca.orderCount(), 2)
 	for _, n := range f.nodes {
-		f.want("a key is in the log", strings.Contains(n.output.String(), "PRIVATE KEY"), false)
+		f.wantEqual("a key is in the log", strings.Contains(n.output.String(), "PRIVATE KEY"), false)
 	}
 }
 
@@ -204,9 +204,9 @@ func TestCertsExternalAccountBinding(t *testing.T) {
 	useKey := func(key string) {
 		writeFile(t, secret, key+"\r\n")
 		for _, n := range f.nodes {
-			n.acme = fmt.Sprintf("hosts: true, eab: {key_id: %s, secret_file: %q}", externalAccountID, secret)
+			n.acmeYAML = fmt.Sprintf("hosts: true, eab: {key_id: %s, secret_file: %q}", externalAccountID, secret)
 			f.writeConfig(n)
-			edge(t, "reload", "--data", n.data)
+			edge(t, "reload", "--data", n.dataDir)
 		}
 	}
 	failsWith := func(text string) {
@@ -216,7 +216,7 @@ func TestCertsExternalAccountBinding(t *testing.T) {
 	failsWith("set acme.eab")
 	useKey(wrongKey)
 	failsWith("check acme.eab")
-	f.want("accounts without a valid binding", f.ca.accountCount(), 0)
+	f.wantEqual("accounts without a valid binding", f.ca.accountCount(), 0)
 
 	useKey(externalAccountKey) // ends the backoff
 	serial := f.awaitCertificate(waitTimeout, customerName, "")
@@ -227,10 +227,10 @@ func TestCertsExternalAccountBinding(t *testing.T) {
 		f.renew(n, customerName)
 		serial = f.awaitCertificate(waitTimeout, customerName, serial)
 	}
-	f.want("accounts", f.ca.accountCount(), 1)
+	f.wantEqual("accounts", f.ca.accountCount(), 1)
 	for _, n := range f.nodes {
-		shown := n.output.String() + edge(t, "certs", "--json", "--data", n.data)
-		f.want("the key is shown", strings.Contains(strings.ToLower(shown), wrongKey), false)
-		f.want("the account key was replaced", strings.Contains(shown, "replacing the ACME account"), false)
+		shown := n.output.String() + edge(t, "certs", "--json", "--data", n.dataDir)
+		f.wantEqual("the key is shown", strings.Contains(strings.ToLower(shown), wrongKey), false)
+		f.wantEqual("the account key was replaced", strings.Contains(shown, "replacing the ACME account"), false)
 	}
 }

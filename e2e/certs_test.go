@@ -38,11 +38,11 @@ func TestCertsOneOrderForSixNodes(t *testing.T) {
 		f.addHosts(f.nodes, c.name)
 		f.awaitCertificate(15*time.Second, c.name, "")
 		t.Logf("%s with %s: ordered by %s, on all nodes after %v", c.name, c.challenge, f.awaitOrderingNode(c.name).name, time.Since(began).Round(time.Millisecond))
-		f.want("orders", f.ca.orderCount(), i+1)
+		f.wantEqual("orders", f.ca.orderCount(), i+1)
 	}
-	f.want("accounts", f.ca.accountCount(), 1)
-	wantAll(t, edge(t, "certs", "--data", f.nodes[3].data), customerName, "acme", "n1,n2,n3,n4,n5,n6")
-	eventually(t, "no connection to the CA stays open", func() bool { return f.ca.connections.Load() == 0 })
+	f.wantEqual("accounts", f.ca.accountCount(), 1)
+	wantAll(t, edge(t, "certs", "--data", f.nodes[3].dataDir), customerName, "acme", "n1,n2,n3,n4,n5,n6")
+	eventually(t, "no connection to the CA stays open", func() bool { return f.ca.openConns.Load() == 0 })
 
 	// While the CA is down, start a seventh node, then a node with a wiped disk, then the wiped seed.
 	var requests atomic.Int64
@@ -51,22 +51,22 @@ func TestCertsOneOrderForSixNodes(t *testing.T) {
 		acmeProblem(w, 503, "serverInternal")
 	})
 	witness := f.nodes[1]
-	for _, n := range []*certNode{f.add(), f.nodes[2], f.nodes[0]} {
+	for _, n := range []*certNode{f.addNode(), f.nodes[2], f.nodes[0]} {
 		if n.process != nil {
 			n.kill()
 			eventually(t, n.name+" leaves DNS", func() bool { return !slices.Contains(f.dnsAddresses(witness), n.ip) })
-			n.data = t.TempDir()
+			n.dataDir = t.TempDir()
 		}
-		f.launch(n)
+		f.startNode(n)
 		eventually(t, n.name+" is ready or in DNS", func() bool {
 			return n.readyStatus() == 200 || slices.Contains(f.dnsAddresses(witness), n.ip) || slices.Contains(f.dnsAddresses(n), n.ip)
 		})
 		for _, name := range f.hosts[1:] {
-			f.want(name+" on "+n.name, n.serial(name), witness.serial(name))
+			f.wantEqual(name+" on "+n.name, n.servedSerial(name), witness.servedSerial(name))
 		}
 		f.start()
 	}
-	f.want("requests to the CA", requests.Load(), int64(0))
+	f.wantEqual("requests to the CA", requests.Load(), int64(0))
 }
 
 func TestCertsOrderingNodeIsKilled(t *testing.T) {
@@ -87,13 +87,13 @@ func TestCertsOrderingNodeIsKilled(t *testing.T) {
 		f.addHosts(f.nodes[2:], name)
 		eventually(t, "the order reaches "+step, reached.Load)
 		f.addHosts(f.nodes[:2])
-		edge(t, "reload", "--data", f.nodes[0].data)
+		edge(t, "reload", "--data", f.nodes[0].dataDir)
 		f.nodes[2].kill()
 		began := time.Now()
 		f.awaitCertificate(time.Minute, name, "")
 		issued := f.ca.issuedCertCount() - before
 		t.Logf("killed at %s: %d certificates, served after %v", step, issued, time.Since(began).Round(time.Millisecond))
-		f.want("at most two certificates", issued <= 2, true)
+		f.wantEqual("at most two certificates", issued <= 2, true)
 	}
 }
 
@@ -122,46 +122,46 @@ func TestCertsRenewalAfterOrdererIsGone(t *testing.T) {
 	gone.kill()
 	close(killed)
 	f.awaitCertificate(55*time.Second, customerName, old)
-	f.want("certificates", f.ca.issuedCertCount(), 2)
-	f.want("replacements", f.ca.replacementOrderCount(), 1)
-	f.want("accounts", f.ca.accountCount(), 1)
+	f.wantEqual("certificates", f.ca.issuedCertCount(), 2)
+	f.wantEqual("replacements", f.ca.replacementOrderCount(), 1)
+	f.wantEqual("accounts", f.ca.accountCount(), 1)
 }
 
 func TestCertsOlderNodeAndImport(t *testing.T) {
 	f := newCertFleet(t, 2, longLifetime)
 	old, current := f.nodes[0], f.nodes[1]
 	const names = "email: Ops+cdn@example.com, names: [" + customerName + ", '*.cdn.example']"
-	old.program, old.acme = releasedEdge(t, secondRelease), "email: Ops+cdn@example.com, names: ['*.cdn.example']"
+	old.program, old.acmeYAML = releasedEdge(t, secondRelease), "email: Ops+cdn@example.com, names: ['*.cdn.example']"
 	f.start()
-	eventually(t, "the older node has its wildcard", func() bool { return old.serial("*.cdn.example") != "" })
-	old.acme = names
+	eventually(t, "the older node has its wildcard", func() bool { return old.servedSerial("*.cdn.example") != "" })
+	old.acmeYAML = names
 	f.writeConfig(old)
-	eventually(t, "the older node orders for itself", func() bool { return old.serial(customerName) != "" })
-	imported, wildcard := old.serial(customerName), old.serial("*.cdn.example")
+	eventually(t, "the older node orders for itself", func() bool { return old.servedSerial(customerName) != "" })
+	imported, wildcard := old.servedSerial(customerName), old.servedSerial("*.cdn.example")
 
 	f.addHosts(f.nodes[1:], customerName)
 	wantAll(t, f.awaitFailure(current).LastError, "the CA reports", "node n1 cannot answer challenges: it runs an older version of edge")
-	wantAll(t, edge(t, "certs", "--data", current.data), "Node n1 is not included")
+	wantAll(t, edge(t, "certs", "--data", current.dataDir), "Node n1 is not included")
 
 	orders := f.ca.orderCount()
 	old.kill()
 	old.program = current.program
 	f.start()
-	current.acme = names
+	current.acmeYAML = names
 	f.writeConfig(current)
-	f.want("certificate after the upgrade", f.awaitCertificate(waitTimeout, customerName, ""), imported)
-	f.want("wildcard after the upgrade", f.awaitCertificate(waitTimeout, "*.cdn.example", ""), wildcard)
-	f.want("orders after the upgrade", f.ca.orderCount(), orders)
-	f.want("certificates left for a downgrade", len(must(filepath.Glob(old.data+"/acme/certificates/*/*/*.crt"))), 2)
+	f.wantEqual("certificate after the upgrade", f.awaitCertificate(waitTimeout, customerName, ""), imported)
+	f.wantEqual("wildcard after the upgrade", f.awaitCertificate(waitTimeout, "*.cdn.example", ""), wildcard)
+	f.wantEqual("orders after the upgrade", f.ca.orderCount(), orders)
+	f.wantEqual("certificates left for a downgrade", len(must(filepath.Glob(old.dataDir+"/acme/certificates/*/*/*.crt"))), 2)
 
 	// The importing node loses its data, and the other renews with the imported account.
 	old.kill()
-	old.data = t.TempDir()
+	old.dataDir = t.TempDir()
 	f.start()
 	eventually(t, "both nodes are connected", func() bool { return len(f.listCertificates(current).Certificates[0].Nodes) == 2 })
 	f.renew(current, customerName)
 	f.awaitCertificate(waitTimeout, customerName, imported)
-	f.want("replacements", f.ca.replacementOrderCount(), 1)
+	f.wantEqual("replacements", f.ca.replacementOrderCount(), 1)
 }
 
 func TestCertsPartitionDuringRenewal(t *testing.T) {
@@ -186,17 +186,17 @@ func TestCertsPartitionDuringRenewal(t *testing.T) {
 		pebble.ServeHTTP(w, r)
 	})
 	f.renew(f.nodes[3], customerName)
-	f.want("certificate on the other side", f.nodes[0].serial(customerName), old)
+	f.wantEqual("certificate on the other side", f.nodes[0].servedSerial(customerName), old)
 	f.renew(f.nodes[1], customerName)
-	newer, older := f.nodes[0].serial(customerName), f.nodes[2].serial(customerName)
+	newer, older := f.nodes[0].servedSerial(customerName), f.nodes[2].servedSerial(customerName)
 	if newer == older || slices.Contains([]string{"", old}, newer) || slices.Contains([]string{"", old}, older) {
 		t.Fatalf("the sides serve %q and %q, and before %q", newer, older, old)
 	}
 	for _, r := range relays {
 		r.Heal()
 	}
-	f.want("certificate after healing", f.awaitCertificate(3*waitTimeout, customerName, old), newer)
-	f.want("certificates", f.ca.issuedCertCount(), 3)
+	f.wantEqual("certificate after healing", f.awaitCertificate(3*waitTimeout, customerName, old), newer)
+	f.wantEqual("certificates", f.ca.issuedCertCount(), 3)
 }
 
 func TestCertsOneOfHundredNamesHasNoCNAME(t *testing.T) {
@@ -213,29 +213,29 @@ func TestCertsOneOfHundredNamesHasNoCNAME(t *testing.T) {
 		f.awaitCertificate(waitTimeout, name, "")
 	}
 	failed := f.awaitFailure(f.nodes[4])
-	f.want("failing name", failed.Name, wrong)
-	f.want("nodes that lack it", len(failed.Nodes), 6)
-	f.want("next attempt is a minute away", failed.NextAttempt.Sub(began) >= time.Minute, true)
-	status, _, _ := run(t, f.nodes[2].program, "status", "--data", f.nodes[2].data)
+	f.wantEqual("failing name", failed.Name, wrong)
+	f.wantEqual("nodes that lack it", len(failed.Nodes), 6)
+	f.wantEqual("next attempt is a minute away", failed.NextAttempt.Sub(began) >= time.Minute, true)
+	status, _, _ := run(t, f.nodes[2].program, "status", "--data", f.nodes[2].dataDir)
 	wantAll(t, status, "no ACME certificate for "+wrong, "the CA reports", "next attempt", "CNAME")
 
-	f.add() // a new node neither waits for the name nor tries it again
+	f.addNode() // a new node neither waits for the name nor tries it again
 	f.start()
 	attempts := 0
 	for _, n := range f.nodes {
 		attempts += strings.Count(n.output.String(), "cannot obtain a certificate")
 	}
 	t.Logf("%d orders and %d failed attempts in %v", f.ca.orderCount(), attempts, time.Since(began).Round(time.Second))
-	f.want("at most one attempt a minute", attempts <= 1+int(time.Since(began).Minutes()), true)
-	f.want("certificates", f.ca.issuedCertCount(), 99)
-	f.want("accounts", f.ca.accountCount(), 1)
+	f.wantEqual("at most one attempt a minute", attempts <= 1+int(time.Since(began).Minutes()), true)
+	f.wantEqual("certificates", f.ca.issuedCertCount(), 99)
+	f.wantEqual("accounts", f.ca.accountCount(), 1)
 }
 
 func TestCertsRenewAndRevoke(t *testing.T) {
 	f := newCertFleet(t, 2, longLifetime)
 	a, b := f.nodes[0], f.nodes[1]
 	cert, key := writeSelfSigned(t, t.TempDir())
-	a.tls = fmt.Sprintf("certificates: [{cert: %q, key: %q}]", cert, key)
+	a.tlsYAML = fmt.Sprintf("certificates: [{cert: %q, key: %q}]", cert, key)
 	f.start().addHosts(f.nodes, customerName)
 	first := f.awaitCertificate(waitTimeout, customerName, "")
 	wantAll(t, f.runExpectingFailure(b, "certs", "renew", "other.example"), "not configured")
@@ -243,18 +243,18 @@ func TestCertsRenewAndRevoke(t *testing.T) {
 	f.ca.refuseOnce("/order-plz", 400, "malformed", "") // refuses the order that names the certificate it replaces
 	f.renew(b, customerName)
 	second := f.awaitCertificate(waitTimeout, customerName, first)
-	f.want("revoked without --revoke", f.ca.isRevoked(first), false)
+	f.wantEqual("revoked without --revoke", f.ca.isRevoked(first), false)
 
-	accountFiles := func() []string { return must(filepath.Glob(a.data + "/certs/*/account-*.pem")) }
+	accountFiles := func() []string { return must(filepath.Glob(a.dataDir + "/certs/*/account-*.pem")) }
 	eventually(t, "the account is saved", func() bool { return len(accountFiles()) == 1 })
 	accountFile := accountFiles()[0]
 	stolen := readText(t, accountFile)
-	wantAll(t, edge(t, "certs", "renew", "--all", "--revoke", "--data", b.data), "Replaced the ACME account")
+	wantAll(t, edge(t, "certs", "renew", "--all", "--revoke", "--data", b.dataDir), "Replaced the ACME account")
 	third := f.awaitCertificate(waitTimeout, customerName, second)
-	f.want("old certificate is revoked", f.ca.isRevoked(second), true)
-	f.want("new certificate is revoked", f.ca.isRevoked(third), false)
-	f.want("certificates", f.ca.issuedCertCount(), 3)
-	f.want("accounts", f.ca.accountCount(), 2)
+	f.wantEqual("old certificate is revoked", f.ca.isRevoked(second), true)
+	f.wantEqual("new certificate is revoked", f.ca.isRevoked(third), false)
+	f.wantEqual("certificates", f.ca.issuedCertCount(), 3)
+	f.wantEqual("accounts", f.ca.accountCount(), 2)
 
 	f.ca.refuseOnce("/revoke-cert", 400, "malformed", "")
 	wantAll(t, f.runExpectingFailure(a, "certs", "renew", customerName, "--revoke"), third+" is not revoked yet")
@@ -263,21 +263,21 @@ func TestCertsRenewAndRevoke(t *testing.T) {
 	f.ca.refuseOnce("/order-plz", 429, "rateLimited", "7200")
 	wantAll(t, f.runExpectingFailure(b, "certs", "renew", customerName), "rateLimited")
 	wantAll(t, f.runExpectingFailure(a, "certs", "renew", customerName), "allows no attempt before")
-	f.want("a rate limit is blamed on DNS", strings.Contains(f.awaitFailure(a).LastError, "CNAME"), false)
-	f.want("next attempt", time.Until(f.awaitFailure(a).NextAttempt).Round(10*time.Minute), 2*time.Hour)
-	f.want("certificate after a failed renewal", f.awaitCertificate(waitTimeout, customerName, ""), fourth)
+	f.wantEqual("a rate limit is blamed on DNS", strings.Contains(f.awaitFailure(a).LastError, "CNAME"), false)
+	f.wantEqual("next attempt", time.Until(f.awaitFailure(a).NextAttempt).Round(10*time.Minute), 2*time.Hour)
+	f.wantEqual("certificate after a failed renewal", f.awaitCertificate(waitTimeout, customerName, ""), fourth)
 
-	shown := edge(t, "certs", "--json", "--data", b.data)
+	shown := edge(t, "certs", "--json", "--data", b.dataDir)
 	wantAll(t, shown, `"source":"file"`)
-	f.want("the API shows a key", strings.Contains(shown, "PRIVATE"), false)
-	f.want("records: one account, one ACME certificate", len(must(filepath.Glob(b.data+"/certs/*/*"))), 2)
+	f.wantEqual("the API shows a key", strings.Contains(shown, "PRIVATE"), false)
+	f.wantEqual("records: one account, one ACME certificate", len(must(filepath.Glob(b.dataDir+"/certs/*/*"))), 2)
 	t.Run("dashboard", func(t *testing.T) {
 		requireProgram(t, "chromium")
 		p := openPage(t, startChromium(t, 4*waitTimeout), &viewCluster{nodes: []*node{b.node}})
-		p.signIn(strings.TrimSpace(readText(t, b.data+"/admin.token")))
-		p.visit("nodes")
+		p.signIn(strings.TrimSpace(readText(t, b.dataDir+"/admin.token")))
+		p.openScreen("nodes")
 		p.awaitText("#node-list", customerName+`\s+acme\s+n1, n2\s+90 days\s+1\d\d min[^]*refused by the <b>test</b>`)
-		f.want("errors of the page", p.errors.String(), "")
+		f.wantEqual("errors of the page", p.errors.String(), "")
 	})
 
 	// Restoring a backup brings the old account back. The CA refuses it, and the node replaces it.
@@ -295,8 +295,8 @@ func TestCertsRenewAndRevoke(t *testing.T) {
 // The test writes the records itself, which also pins record format 1.
 func TestCertsTenThousandStoredNames(t *testing.T) {
 	f := newCertFleet(t, 1, longLifetime)
-	n, ca := f.nodes[0], strings.NewReplacer("https://", "", ":", "-", "/", "-").Replace(f.ca.directory)
-	dir := filepath.Join(n.data, "certs", ca)
+	n, ca := f.nodes[0], strings.NewReplacer("https://", "", ":", "-", "/", "-").Replace(f.ca.directoryURL)
+	dir := filepath.Join(n.dataDir, "certs", ca)
 	os.MkdirAll(dir, 0o700)
 	private := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
 	key := string(pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: must(x509.MarshalECPrivateKey(private))}))
@@ -308,12 +308,12 @@ func TestCertsTenThousandStoredNames(t *testing.T) {
 		blocks := key + strings.Repeat(string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})), 6) // about 3 kB
 		writeFile(t, filepath.Join(dir, names[i]+".pem"), fmt.Sprintf(`{"format":1,"ca":%q,"name":%q,"version":1,"sha256":"%x"}`+"\n%s", ca, names[i], sha256.Sum256([]byte(blocks)), blocks))
 	}
-	n.acme = "names: [" + strings.Join(names, ",") + "]"
+	n.acmeYAML = "names: [" + strings.Join(names, ",") + "]"
 	f.writeConfig(n)
 	n.start(t)
-	f.want("the last name is served", n.serial(names[len(names)-1]) != "", true)
+	f.wantEqual("the last name is served", n.servedSerial(names[len(names)-1]) != "", true)
 	n.kill()
 	used := n.cmd.ProcessState.UserTime() + n.cmd.ProcessState.SystemTime()
 	t.Logf("the start took %v of CPU", used)
-	f.want("under 3 s of CPU", used < 3*time.Second, true)
+	f.wantEqual("under 3 s of CPU", used < 3*time.Second, true)
 }

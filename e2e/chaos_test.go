@@ -146,7 +146,7 @@ func (c *chaosLoad) sendLoad(query string, every, d time.Duration) {
 // origins returns the state of the node's origins, as edge origins reports it.
 func (n *node) origins(t *testing.T) []admin.Origin {
 	t.Helper()
-	stdout, stderr, code := run(t, filepath.Join(binDir, "edge"), "origins", "--data", n.data, "--json")
+	stdout, stderr, code := run(t, filepath.Join(binDir, "edge"), "origins", "--data", n.dataDir, "--json")
 	var all admin.Origins
 	if err := json.Unmarshal([]byte(stdout), &all); err != nil || code != 0 {
 		t.Fatalf("edge origins: %v, %s", err, stderr)
@@ -198,11 +198,11 @@ func TestChaos(t *testing.T) {
 		return resp, string(body)
 	}
 	get(stale)
-	before := a.requests(t, "/_origin/respond") + b.requests(t, "/_origin/respond") + c.requests(t, "/_origin/respond")
+	before := a.requestCount(t, "/_origin/respond") + b.requestCount(t, "/_origin/respond") + c.requestCount(t, "/_origin/respond")
 	history.mark("all say 503")
 	run.failures = nil
 	run.sendLoad("status=503", every, 4*time.Second)
-	seen := a.requests(t, "/_origin/respond") + b.requests(t, "/_origin/respond") + c.requests(t, "/_origin/respond") - before
+	seen := a.requestCount(t, "/_origin/respond") + b.requestCount(t, "/_origin/respond") + c.requestCount(t, "/_origin/respond") - before
 	t.Logf("all say 503: %d requests offered, endpoints saw %d; the slowest was answered after %v", run.requestsSent.Load(), seen, time.Duration(run.maxLatency.Load()))
 	if seen*10 > run.requestsSent.Load()*12 {
 		t.Errorf("%d requests offered, endpoints saw %d", run.requestsSent.Load(), seen)
@@ -273,7 +273,7 @@ type timelineSample struct {
 
 func startTimeline(t *testing.T, n *node) *timeline {
 	t.Helper()
-	token, err := os.ReadFile(filepath.Join(n.data, admin.TokenFile))
+	token, err := os.ReadFile(filepath.Join(n.dataDir, admin.TokenFile))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -92,7 +92,7 @@ func TestClocksAnHourOff(t *testing.T) {
 		return complete && len(r.Nodes) == 3
 	})
 	eventually(t, "edge nodes says whose clock is off", func() bool { // a delayed message changes the skew by a second
-		text := edge(t, "nodes", "--data", right.data)
+		text := edge(t, "nodes", "--data", right.dataDir)
 		return (strings.Contains(text, "clock is off by 3600 s") || strings.Contains(text, "clock is off by 3599 s")) && strings.Contains(text, "clock is off by -3")
 	})
 
@@ -111,7 +111,7 @@ func TestClocksAnHourOff(t *testing.T) {
 			}
 			eventually(t, "all answer for it", func() bool {
 				var seen purgeReceipt
-				return other.api(t, "GET", "/v1/purges/"+r.ID, "", &seen) == 200 && seen.Converged && len(seen.Nodes) == 3
+				return other.callAPI(t, "GET", "/v1/purges/"+r.ID, "", &seen) == 200 && seen.Converged && len(seen.Nodes) == 3
 			})
 		}
 	}
@@ -123,7 +123,7 @@ func TestClocksAnHourOff(t *testing.T) {
 				Out  bool
 			}
 		}
-		n.api(t, "GET", "/v1/nodes", "", &list)
+		n.callAPI(t, "GET", "/v1/nodes", "", &list)
 		for _, entry := range list.Nodes {
 			if entry.Name == "n0" {
 				return entry.Out
@@ -133,7 +133,7 @@ func TestClocksAnHourOff(t *testing.T) {
 	}
 	for i, via := range []*clusterNode{ahead, behind, right, ahead, behind} { // out, in, out, in, out
 		state := map[bool]string{true: "out", false: "in"}[i%2 == 0]
-		edge(t, "nodes", state, "n0", "--data", via.data)
+		edge(t, "nodes", state, "n0", "--data", via.dataDir)
 		for _, n := range nodes {
 			eventually(t, fmt.Sprintf("%s holds n0 to be %s, as %s was told last", n.name, state, via.name), func() bool { return isOut(n) == (state == "out") })
 		}

@@ -42,7 +42,7 @@ func startMembers(t *testing.T, addresses []string, change func(i int, values ma
 	var all []*member
 	for i, address := range addresses {
 		m := &member{node: newNode(t), name: string(rune('a' + i))}
-		m.file = filepath.Join(m.data, "edge.yaml")
+		m.file = filepath.Join(m.dataDir, "edge.yaml")
 		values := map[string]string{"name": m.name, "listen": address, "advertise": address, "label": "edge", "seeds": fmt.Sprintf("%q", addresses[0])}
 		secret := "the secret of all nodes"
 		values["secret"] = secret
@@ -55,7 +55,7 @@ func startMembers(t *testing.T, addresses []string, change func(i int, values ma
 		for key, value := range values {
 			text = strings.ReplaceAll(text, "{"+key+"}", value)
 		}
-		writeFile(t, m.file, m.expand(text))
+		writeFile(t, m.file, m.expandPlaceholders(text))
 		m.args = []string{"serve", "--config", m.file}
 		m.start(t)
 		all = append(all, m)
@@ -63,7 +63,7 @@ func startMembers(t *testing.T, addresses []string, change func(i int, values ma
 	return all
 }
 
-func (m *member) secretsFile() string { return filepath.Join(m.data, "secrets") }
+func (m *member) secretsFile() string { return filepath.Join(m.dataDir, "secrets") }
 
 // peerStatus returns the status of the named node as m sees it, and whether their stream is connected.
 func (m *member) peerStatus(t *testing.T, name string) (status string, stream bool) {
@@ -74,7 +74,7 @@ func (m *member) peerStatus(t *testing.T, name string) (status string, stream bo
 			Stream       bool
 		}
 	}
-	out, _, code := run(t, filepath.Join(binDir, "edge"), "nodes", "--data", m.data, "--json")
+	out, _, code := run(t, filepath.Join(binDir, "edge"), "nodes", "--data", m.dataDir, "--json")
 	if code != 0 || json.Unmarshal([]byte(out), &list) != nil {
 		return "", false
 	}
@@ -103,7 +103,7 @@ func allConnected(t *testing.T, all ...*member) bool {
 func (m *member) awaitServing(t *testing.T) (address string) {
 	t.Helper()
 	eventually(t, m.name+" serves", func() bool {
-		_, rest, serves := strings.Cut(edge(t, "status", "--data", m.data), "serving at ")
+		_, rest, serves := strings.Cut(edge(t, "status", "--data", m.dataDir), "serving at ")
 		address, _, _ = strings.Cut(rest, ",")
 		return serves
 	})
@@ -129,22 +129,22 @@ func TestClusterOfRealNodes(t *testing.T) {
 	eventually(t, "all know all", func() bool { return allConnected(t, all...) })
 
 	eventually(t, "edge nodes says so", func() bool { // a node that stalls briefly is shown as suspect
-		out := edge(t, "nodes", "--data", b.data)
+		out := edge(t, "nodes", "--data", b.dataDir)
 		return strings.Contains(out, "this node") && strings.Count(out, "alive") == 3
 	})
-	eventually(t, "edge status says so", func() bool { return strings.Contains(edge(t, "status", "--data", b.data), "3 of 3 nodes alive") })
-	edge(t, "nodes", "out", "a", "--data", b.data)
+	eventually(t, "edge status says so", func() bool { return strings.Contains(edge(t, "status", "--data", b.dataDir), "3 of 3 nodes alive") })
+	edge(t, "nodes", "out", "a", "--data", b.dataDir)
 	eventually(t, "c knows that a is out", func() bool {
-		return strings.Contains(edge(t, "nodes", "--data", c.data), ", out") || strings.Contains(edge(t, "nodes", "--data", c.data), " out")
+		return strings.Contains(edge(t, "nodes", "--data", c.dataDir), ", out") || strings.Contains(edge(t, "nodes", "--data", c.dataDir), " out")
 	})
-	edge(t, "drain", "--data", b.data)
-	eventually(t, "a sees b drain", func() bool { return strings.Contains(edge(t, "nodes", "--data", a.data), "draining") })
-	edge(t, "undrain", "--data", b.data)
+	edge(t, "drain", "--data", b.dataDir)
+	eventually(t, "a sees b drain", func() bool { return strings.Contains(edge(t, "nodes", "--data", a.dataDir), "draining") })
+	edge(t, "undrain", "--data", b.dataDir)
 
 	for _, secrets := range []string{"the secret of all nodes\nthe secret that comes next\n", "the secret that comes next\nthe secret of all nodes\n", "the secret that comes next\n"} {
 		for _, m := range all {
 			writeFile(t, m.secretsFile(), secrets)
-			edge(t, "reload", "--data", m.data)
+			edge(t, "reload", "--data", m.dataDir)
 		}
 	}
 	eventually(t, "all know all by the new secret", func() bool { return allConnected(t, all...) })
@@ -199,7 +199,7 @@ func TestRemovedSecretExcludesNode(t *testing.T) {
 	for _, secrets := range []string{old + "\n" + next, next + "\n" + old, next} {
 		for _, m := range []*member{a, b} { // the third node was overlooked, or is an attacker's
 			writeFile(t, m.secretsFile(), secrets+"\n")
-			edge(t, "reload", "--data", m.data)
+			edge(t, "reload", "--data", m.dataDir)
 		}
 		if strings.HasPrefix(secrets, old) { // the third lacks the new secret, but stays connected
 			eventually(t, "all go on with the first", func() bool { return allConnected(t, all...) })
@@ -225,10 +225,10 @@ func TestRemovedSecretExcludesNode(t *testing.T) {
 	})
 	// Commands on the excluded node do not reach the cluster, while the other nodes still exchange
 	// theirs.
-	edge(t, "nodes", "out", "b", "--data", excluded.data)
-	edge(t, "nodes", "out", "a", "--data", b.data)
-	eventually(t, "a hears b", func() bool { return strings.Contains(edge(t, "nodes", "--data", a.data), "out") })
-	if text := edge(t, "nodes", "--data", a.data); strings.Count(text, "out") != 1 {
+	edge(t, "nodes", "out", "b", "--data", excluded.dataDir)
+	edge(t, "nodes", "out", "a", "--data", b.dataDir)
+	eventually(t, "a hears b", func() bool { return strings.Contains(edge(t, "nodes", "--data", a.dataDir), "out") })
+	if text := edge(t, "nodes", "--data", a.dataDir); strings.Count(text, "out") != 1 {
 		t.Errorf("a has heard of another:\n%s", text)
 	}
 	eventually(t, "the others have not lost each other", func() bool { return allConnected(t, a, b) })

@@ -54,7 +54,7 @@ func testCollapse(t *testing.T, more ...string) {
 		target := scriptedResponseTarget(append([]string{"size", "100kB", "delay", delay.String(), "header", "Cache-Control:max-age=600"}, more...)...)
 		rounds++
 		collapsed = requestConcurrently(t, batches, target)
-		if got := o.requests(t, "/_origin/respond"); got != rounds {
+		if got := o.requestCount(t, "/_origin/respond"); got != rounds {
 			t.Fatalf("the origin saw %d requests, want %d", got, rounds)
 		}
 	}

@@ -86,21 +86,21 @@ func (s *comboSite) protectWithEveryCheck(serve func(folder string, needs rights
 func probeAccessChecks(d dice, s *comboSite) {
 	s.addLoginService(d, "")
 	s.normalisePath = pathNormalisers[1].read
-	s.addAliasPrefix(d.percent(50), "/en", "strip_prefix: /en")
+	s.addAliasPrefix(d.withPercentChance(50), "/en", "strip_prefix: /en")
 	s.protectWithEveryCheck(func(folder string, needs rights) {
 		path := folder + "/plan.css"
 		probes := []comboProbe{memberA, memberA}
 		for _, p := range visitorsLackingRights(needs) {
-			probes = append(probes, p, p.method("HEAD", ""), p.method("POST", "a"), p.method("OPTIONS", ""), p.with("Range", "bytes=0-299"), p.with("If-None-Match", "*"),
-				p.path(strings.ToUpper(path)).mayFail(), p.path("/en"+path).mayFail(), p.path(folder+"%2fplan.css").mayFail())
+			probes = append(probes, p, p.withMethod("HEAD", ""), p.withMethod("POST", "a"), p.withMethod("OPTIONS", ""), p.with("Range", "bytes=0-299"), p.with("If-None-Match", "*"),
+				p.withPath(strings.ToUpper(path)).mayFail(), p.withPath("/en"+path).mayFail(), p.withPath(folder+"%2fplan.css").mayFail())
 		}
-		s.serve(comboResource{path: path, requiredRights: needs, script: sendInOrder(probes...)})
+		s.serve(comboResource{path: path, requiredRights: needs, beforeProbes: sendInOrder(probes...)})
 	})
 	// npm requests a scoped package with an escaped slash.
 	for i, scope := range []string{"/@acme", "/@corp"} {
 		s.configurePath(i == 0, scope+"/*", s.accessCheckSettings("users"))
-		s.serve(comboResource{path: scope + "/ui", requiredRights: passwordRight, script: sendInOrder(
-			memberA.path(scope+"%2fui"), visitorWithoutPassword.path(scope+"%2fui"), visitorWithoutPassword.path(scope+"%2Fui"), visitorWithoutPassword.path("/%40"+scope[2:]+"%2fui"))})
+		s.serve(comboResource{path: scope + "/ui", requiredRights: passwordRight, beforeProbes: sendInOrder(
+			memberA.withPath(scope+"%2fui"), visitorWithoutPassword.withPath(scope+"%2fui"), visitorWithoutPassword.withPath(scope+"%2Fui"), visitorWithoutPassword.withPath("/%40"+scope[2:]+"%2fui"))})
 	}
 }
 
@@ -122,14 +122,14 @@ func probeInheritedAccessChecks(d dice, s *comboSite) {
 	s.host.add(`rules: [{when: {path: [/office/*], clients: [%s100], headers: [X-Beta], not: {cookies: [a]}}, access: {public: true}}]`, officeNetwork)
 	const all = inheritedRights | addressRight
 	for _, folder := range []string{"", "/route", "/rule", "/limited", "/throttled", "/password", "/open/inner", "/opened", "/office"} {
-		probes := []comboProbe{memberA, memberA.method("POST", "a").expectRefusal(), visitorWithoutPassword.with("X-Beta", "1")}
-		denied := trustedProxy.edit(func(v *comboVisit) { // has all credentials, and an address in both lists
+		probes := []comboProbe{memberA, memberA.withMethod("POST", "a").expectRefusal(), visitorWithoutPassword.with("X-Beta", "1")}
+		denied := trustedProxy.withEdit(func(v *comboVisit) { // has all credentials, and an address in both lists
 			impostor := *v.visitor
 			impostor.rights, v.visitor, v.mustBeRefused = allRights, &impostor, true
 		})
-		s.serve(comboResource{path: folder + "/plan", requiredRights: all, script: sendInOrder(append(append(probes, visitorsLackingRights(all)...), denied)...)})
+		s.serve(comboResource{path: folder + "/plan", requiredRights: all, beforeProbes: sendInOrder(append(append(probes, visitorsLackingRights(all)...), denied)...)})
 	}
-	s.serve(comboResource{path: "/open/logo", requiredRights: addressRight, script: sendInOrder(memberA, visitorWithoutPassword, visitorWithoutAllowedAddress)})
+	s.serve(comboResource{path: "/open/logo", requiredRights: addressRight, beforeProbes: sendInOrder(memberA, visitorWithoutPassword, visitorWithoutAllowedAddress)})
 }
 
 func userEntry(name, password string) string {
@@ -144,22 +144,22 @@ func probePasswords(d dice, s *comboSite) {
 	}
 	file := strings.NewReplacer(`: "`, ":", `"`, "").Replace(userEntry("member", comboSecret) + "\n" + userEntry("second", "second") + "\n" +
 		strings.Replace(userEntry("locked", "locked"), "{SHA}", "!{SHA}", 1) + "\nplain:plain\n")
-	s.configurePath(d.percent(50), "/team/*", fmt.Sprintf(`access: {users_file: %q}`, filepath.Join(siteDir(s.round.t, "users", file), "users")))
+	s.configurePath(d.withPercentChance(50), "/team/*", fmt.Sprintf(`access: {users_file: %q}`, filepath.Join(siteDir(s.round.t, "users", file), "users")))
 	s.configurePath(false, "/shop/*", `access: {users: {`+userEntry("member", "customer")+`}}`)
-	s.configurePath(d.percent(50), "/shop/admin/*", s.accessCheckSettings("users"))
+	s.configurePath(d.withPercentChance(50), "/shop/admin/*", s.accessCheckSettings("users"))
 	s.configurePath(false, "/nobody/*", fmt.Sprintf(`access: {users_file: %q}`, filepath.Join(siteDir(s.round.t, "users", ""), "users")))
 	customer := as("member", "customer")
 	wrong := []comboProbe{as("member", ""), as("member", "wrong"), as("member", "wrong"), as("member", comboSecret[:8]), as("member", comboSecret+"0"), as("", ""),
 		as("nobody", comboSecret), as("second", comboSecret), as("member", "second"), as("membe", "r"+comboSecret), as("locked", "locked"), as("plain", "plain"), customer,
 		visitorWithoutPassword.with("Authorization", "Basic"), visitorWithoutPassword.with("Authorization", "Basic !"), visitorWithoutPassword.with("Authorization", "Bearer "+comboSecret)}
 	s.serve(comboResource{path: "/team/plan", requiredRights: passwordRight, reads: readsHeader("Authorization"), expectedVariant: constantVariant(""),
-		script: sendInOrder(append([]comboProbe{memberA, memberA.method("POST", "a"), memberA}, wrong...)...)},
-		comboResource{path: "/nobody/plan", requiredRights: passwordRight | unobtainableRight, script: sendInOrder(memberA, guestC)},
-		comboResource{path: "/logo", reads: readsHeader("Authorization"), expectedVariant: constantVariant(""), script: func(s *comboScenario) {
-			s.send(memberA.path("/team/missing").with("Authorization", basicCredentials("member", comboSecret)).mayFail())
+		beforeProbes: sendInOrder(append([]comboProbe{memberA, memberA.withMethod("POST", "a"), memberA}, wrong...)...)},
+		comboResource{path: "/nobody/plan", requiredRights: passwordRight | unobtainableRight, beforeProbes: sendInOrder(memberA, guestC)},
+		comboResource{path: "/logo", reads: readsHeader("Authorization"), expectedVariant: constantVariant(""), beforeProbes: func(s *comboScenario) {
+			s.send(memberA.withPath("/team/missing").with("Authorization", basicCredentials("member", comboSecret)).mayFail())
 			s.send(memberA.with("Authorization", basicCredentials("member", comboSecret)))
 		}},
-		comboResource{path: "/shop/admin/orders", requiredRights: passwordRight, script: sendInOrder(memberA, customer.path("/shop/missing").mayFail(), customer, customer.path("/shop/Admin/orders"))})
+		comboResource{path: "/shop/admin/orders", requiredRights: passwordRight, beforeProbes: sendInOrder(memberA, customer.withPath("/shop/missing").mayFail(), customer, customer.withPath("/shop/Admin/orders"))})
 }
 
 // probeSignedLinks sends a valid link, and then links that differ from it in one part.
@@ -167,35 +167,35 @@ func probeSignedLinks(d dice, s *comboSite) {
 	name := s.hostname()
 	s.host.add(`names: [www.%s]`, name)
 	link := func(expires, text string) comboProbe {
-		return guestC.query("expires=" + expires + "&sig=" + linkSignature(comboSecret, text))
+		return guestC.withQuery("expires=" + expires + "&sig=" + linkSignature(comboSecret, text))
 	}
 	signed := func(path string, valid comboProbe, invalid ...comboProbe) {
 		probes := []comboProbe{valid, valid}
 		for _, p := range invalid {
 			probes = append(probes, p.expectRefusal())
 		}
-		s.serve(comboResource{path: path, reads: readsParameter("sig"), expectedVariant: constantVariant(""), script: sendInOrder(probes...)})
+		s.serve(comboResource{path: path, reads: readsParameter("sig"), expectedVariant: constantVariant(""), beforeProbes: sendInOrder(probes...)})
 	}
-	s.configurePath(d.percent(50), "/files/*", s.accessCheckSettings("signed"))
+	s.configurePath(d.withPercentChance(50), "/files/*", s.accessCheckSettings("signed"))
 	url := " " + name + "/files/report"
 	valid, signature := link(futureExpiry, futureExpiry+url), linkSignature(comboSecret, futureExpiry+url)
 	recently := fmt.Sprint(time.Now().Unix() - 2)
 	signed("/files/report", valid, link(pastExpiry, pastExpiry+url), link(recently, recently+url), link("0", "0"+url), link("", url), link(futureExpiry, pastExpiry+url),
-		link(futureExpiry, futureExpiry+" "+name+"/files/other"), valid.host("www."+name), valid.query("id=1"), link(pastExpiry, pastExpiry+url).query("expires="+futureExpiry),
-		guestC.query("expires="+futureExpiry), guestC.query("expires="+futureExpiry+"&sig="), guestC.query("expires="+futureExpiry+"&sig="+signature[:32]),
-		guestC.query("expires="+futureExpiry+"&sig="+signature[:62]+"zz"), guestC.query("expires="+futureExpiry+"&sig="+linkSignature("", futureExpiry+url)))
+		link(futureExpiry, futureExpiry+" "+name+"/files/other"), valid.withHost("www."+name), valid.withQuery("id=1"), link(pastExpiry, pastExpiry+url).withQuery("expires="+futureExpiry),
+		guestC.withQuery("expires="+futureExpiry), guestC.withQuery("expires="+futureExpiry+"&sig="), guestC.withQuery("expires="+futureExpiry+"&sig="+signature[:32]),
+		guestC.withQuery("expires="+futureExpiry+"&sig="+signature[:62]+"zz"), guestC.withQuery("expires="+futureExpiry+"&sig="+linkSignature("", futureExpiry+url)))
 
-	s.configurePath(d.percent(50), "/bound/*", `access: {signed: {secrets: [old, `+comboSecret+`], text: "{expires} {method} {client} {path} {query.id}"}}`)
+	s.configurePath(d.withPercentChance(50), "/bound/*", `access: {signed: {secrets: [old, `+comboSecret+`], text: "{expires} {method} {client} {path} {query.id}"}}`)
 	text := futureExpiry + " GET " + guestNetwork + "102 /bound/report 1"
-	valid = link(futureExpiry, text).query("id=1")
+	valid = link(futureExpiry, text).withQuery("id=1")
 	stolen := valid
-	stolen.visitor = visitorWithoutSignature.visitor
-	signed("/bound/report", valid, stolen, valid.method("POST", "a"), valid.query("id=2"), link(futureExpiry, text).query("id=2"),
-		link(futureExpiry, strings.Replace(text, "report", "other", 1)).query("id=1"))
+	stolen.visitorIndex = visitorWithoutSignature.visitorIndex
+	signed("/bound/report", valid, stolen, valid.withMethod("POST", "a"), valid.withQuery("id=2"), link(futureExpiry, text).withQuery("id=2"),
+		link(futureExpiry, strings.Replace(text, "report", "other", 1)).withQuery("id=1"))
 
 	s.normalisePath = pathNormalisers[1].read
 	s.configurePath(true, "/files/secret/*", `access: {signed: {secrets: [another-secret]}}`)
-	s.serve(comboResource{path: "/files/secret/report", requiredRights: signatureRight | unobtainableRight, script: sendInOrder(memberA, memberA.path("/files/Secret/report"))})
+	s.serve(comboResource{path: "/files/secret/report", requiredRights: signatureRight | unobtainableRight, beforeProbes: sendInOrder(memberA, memberA.withPath("/files/Secret/report"))})
 }
 
 func probeCloudFront(_ dice, s *comboSite) {
@@ -210,35 +210,35 @@ func probeCloudFront(_ dice, s *comboSite) {
 	}
 	signing := func(policy string) comboProbe {
 		sum := sha1.Sum([]byte(policy))
-		return guestC.withProtocol("h2").query("Key-Pair-Id=K1&Signature=" + encode(must(rsa.SignPKCS1v15(nil, key, crypto.SHA1, sum[:]))))
+		return guestC.withProtocol("h2").withQuery("Key-Pair-Id=K1&Signature=" + encode(must(rsa.SignPKCS1v15(nil, key, crypto.SHA1, sum[:]))))
 	}
-	custom := func(policy string) comboProbe { return signing(policy).query("Policy=" + encode([]byte(policy))) }
+	custom := func(policy string) comboProbe { return signing(policy).withQuery("Policy=" + encode([]byte(policy))) }
 	site := "https://" + s.hostname()
 	url := site + "/files/report"
-	probes := []comboProbe{signing(policy(url, futureExpiry, "")).query("Expires=" + futureExpiry), custom(policy(site+"/files/*", futureExpiry, ""))}
+	probes := []comboProbe{signing(policy(url, futureExpiry, "")).withQuery("Expires=" + futureExpiry), custom(policy(site+"/files/*", futureExpiry, ""))}
 	for _, p := range []comboProbe{
-		signing(policy(url, pastExpiry, "")).query("Expires=" + pastExpiry),
-		signing(policy(url, pastExpiry, "")).query("Expires=" + futureExpiry),
-		signing(policy(site+"/other", futureExpiry, "")).query("Expires=" + futureExpiry),
-		signing(policy(url, pastExpiry, "")).query("Policy=" + encode([]byte(policy(url, futureExpiry, "")))),
-		guestC.query("Key-Pair-Id=K2&Signature=AAAA&Expires=" + futureExpiry),
+		signing(policy(url, pastExpiry, "")).withQuery("Expires=" + pastExpiry),
+		signing(policy(url, pastExpiry, "")).withQuery("Expires=" + futureExpiry),
+		signing(policy(site+"/other", futureExpiry, "")).withQuery("Expires=" + futureExpiry),
+		signing(policy(url, pastExpiry, "")).withQuery("Policy=" + encode([]byte(policy(url, futureExpiry, "")))),
+		guestC.withQuery("Key-Pair-Id=K2&Signature=AAAA&Expires=" + futureExpiry),
 		custom(policy(url, pastExpiry, "")),
 		custom(policy(site+"/other/*", futureExpiry, "")),
 		custom(policy("https://other.test/files/*", futureExpiry, "")),
 		custom(policy(url, futureExpiry, "")).withProtocol("h1"),
-		custom(policy(url, futureExpiry, "")).query("id=1"),
-		custom(policy(site+"/other/*", futureExpiry, "")).path("/other/../files/report"),
+		custom(policy(url, futureExpiry, "")).withQuery("id=1"),
+		custom(policy(site+"/other/*", futureExpiry, "")).withPath("/other/../files/report"),
 		custom(policy(url, futureExpiry, `,"IpAddress":{"AWS:SourceIp":"`+officeNetwork+`0/24"}`)),
 		custom(policy(url, futureExpiry, `,"DateGreaterThan":{"AWS:EpochTime":3999999999}`)),
 	} {
 		probes = append(probes, p.expectRefusal())
 	}
-	s.serve(comboResource{path: "/files/report", script: sendInOrder(probes...)})
+	s.serve(comboResource{path: "/files/report", beforeProbes: sendInOrder(probes...)})
 }
 
 func probeLogin(d dice, s *comboSite) {
 	s.normalisePath = pathNormalisers[1].read
-	s.configurePath(d.percent(50), "/wiki/*", s.addLoginService(d, ""))
+	s.configurePath(d.withPercentChance(50), "/wiki/*", s.addLoginService(d, ""))
 	probes := []comboProbe{memberA, visitorWithoutLogin.with("X-Login", "wrong")}
 	for _, name := range []string{"X-Forwarded-Uri", "X-Original-Uri", "X-Original-Url", "X_Original_Uri", "X.Forwarded.Uri"} {
 		probes = append(probes, visitorWithoutLogin.with(name, "/lobby"))
@@ -246,22 +246,22 @@ func probeLogin(d dice, s *comboSite) {
 	for _, failure := range []string{"302", "304", "401", "404", "500", "no response"} {
 		probes = append(probes, visitorWithoutLogin.with(outageHeader, failure))
 	}
-	s.serve(comboResource{path: "/wiki/page", requiredRights: loginRight, script: sendInOrder(probes...)})
+	s.serve(comboResource{path: "/wiki/page", requiredRights: loginRight, beforeProbes: sendInOrder(probes...)})
 	s.probe(comboResource{path: "/wiki/renewed", requiredRights: loginRight}, memberA, memberB, memberA, visitorWithoutLogin)
 
 	marker := func(v *comboVisit) string { return v.visitor.marker }
 	a, b := memberA.with("X-Team", "red"), memberB.with("X-Team", "red")
-	s.configurePath(d.percent(50), "/user", s.addLoginService(d, "Remote-User"))
+	s.configurePath(d.withPercentChance(50), "/user", s.addLoginService(d, "Remote-User"))
 	s.probe(comboResource{path: "/user", requiredRights: loginRight, reads: readsCGIVariables([]string{"Remote-User"}), expectedVariant: marker}, a, b.withForgedHeaders("Remote-User"))
 	const byGroup = `, cache: {key: {headers: [Remote-Groups]}}`
-	s.configurePath(d.percent(50), "/both", s.addLoginService(d, "Remote-User, Remote-Groups")+byGroup)
+	s.configurePath(d.withPercentChance(50), "/both", s.addLoginService(d, "Remote-User, Remote-Groups")+byGroup)
 	s.probe(comboResource{path: "/both", requiredRights: loginRight, reads: readsHeader("Remote-User"), expectedVariant: marker}, a, b)
-	s.configurePath(d.percent(50), "/group", s.addLoginService(d, "Remote-Groups")+byGroup)
+	s.configurePath(d.withPercentChance(50), "/group", s.addLoginService(d, "Remote-Groups")+byGroup)
 	s.probe(comboResource{path: "/group", requiredRights: loginRight, reads: readsHeader("Remote-Groups"), expectedVariant: func(v *comboVisit) string { return v.header.Get("X-Team") }},
 		a, memberB.with("X-Team", "blue").with("Remote-Groups", "red"))
 	s.probe(comboResource{path: "/public", reads: readsForgedHeaders, expectedVariant: constantVariant("")}, guestC.withForgedHeaders("Remote-User", "Remote-Groups"), memberA)
 	s.host.add(`rules: [{when: {path: [/wiki/admin], headers: [Remote-User]}, access: {public: true}}]`)
-	s.serve(comboResource{path: "/wiki/admin", requiredRights: loginRight, script: sendInOrder(memberA, visitorWithoutLogin.with("Remote-User", "admin"))})
+	s.serve(comboResource{path: "/wiki/admin", requiredRights: loginRight, beforeProbes: sendInOrder(memberA, visitorWithoutLogin.with("Remote-User", "admin"))})
 }
 
 // probeChecksWithoutCredentials covers the checks that need no credentials: addresses, countries, rates
@@ -269,26 +269,26 @@ func probeLogin(d dice, s *comboSite) {
 func probeChecksWithoutCredentials(d dice, s *comboSite) {
 	const office = officeNetwork + "1"
 	for _, name := range []string{"allow", "deny"} {
-		s.configurePath(d.percent(50), "/"+name, s.accessCheckSettings(name))
-		s.serve(comboResource{path: "/" + name, requiredRights: addressRight, script: sendInOrder(memberA,
+		s.configurePath(d.withPercentChance(50), "/"+name, s.accessCheckSettings(name))
+		s.serve(comboResource{path: "/" + name, requiredRights: addressRight, beforeProbes: sendInOrder(memberA,
 			visitorWithoutAllowedAddress.with("X-Forwarded-For", office), visitorWithoutAllowedAddress.with("Forwarded", "for="+office), visitorWithoutAllowedAddress.with("X-Real-Ip", office),
 			trustedProxy.with("X-Forwarded-For", office+", "+guestNetwork+"1"), trustedProxy.with("X-Forwarded-For", office, guestNetwork+"1"))})
 	}
 	for i, settings := range []string{`access: {allow: []}`, `access: {allow: [` + officeNetwork + `99, ` + officeNetwork + `102/31]}`,
 		`access: {allow: [` + officeNetwork + `0/24], deny: [` + officeNetwork + `100/31]}`} {
 		path := fmt.Sprint("/closed/", i)
-		s.configurePath(d.percent(50), path, settings)
-		s.serve(comboResource{path: path, requiredRights: unobtainableRight, script: sendInOrder(memberA, memberB)})
+		s.configurePath(d.withPercentChance(50), path, settings)
+		s.serve(comboResource{path: path, requiredRights: unobtainableRight, beforeProbes: sendInOrder(memberA, memberB)})
 	}
 	s.host.add(`rules: [{when: {path: [/licensed], not: {countries: [DE]}}, respond: {status: 451}}]`)
-	s.configurePath(d.percent(50), "/limited", `access: {rates: [{requests: 1000}, {requests: 2, per: 24h}]}`)
-	s.configurePath(d.percent(50), "/read-only", `methods: [GET]`)
-	s.configurePath(d.percent(50), "/purged", `purge: true, purge_from: [`+officeNetwork+`100], `+s.accessCheckSettings("users"))
-	s.serve(comboResource{path: "/licensed", script: sendInOrder(germanClientProbe, usClientProbe.expectRefusal(), guestC.expectRefusal())},
-		comboResource{path: "/limited", script: sendInOrder(memberA, memberA, memberA.expectRefusal(), memberB)},
-		comboResource{path: "/read-only", script: sendInOrder(memberA, memberA.method("POST", "a").expectRefusal(), memberA.method("DELETE", "").expectRefusal())},
-		comboResource{path: "/echo", script: sendInOrder(memberA.method("TRACE", "").expectRefusal())},
-		comboResource{path: "/purged", requiredRights: passwordRight, script: sendInOrder(memberA, guestC.method("PURGE", ""), guestC.method("BAN", ""), guestC.method("PURGE", "").with("Authorization", "Bearer wrong"))})
+	s.configurePath(d.withPercentChance(50), "/limited", `access: {rates: [{requests: 1000}, {requests: 2, per: 24h}]}`)
+	s.configurePath(d.withPercentChance(50), "/read-only", `methods: [GET]`)
+	s.configurePath(d.withPercentChance(50), "/purged", `purge: true, purge_from: [`+officeNetwork+`100], `+s.accessCheckSettings("users"))
+	s.serve(comboResource{path: "/licensed", beforeProbes: sendInOrder(germanClientProbe, usClientProbe.expectRefusal(), guestC.expectRefusal())},
+		comboResource{path: "/limited", beforeProbes: sendInOrder(memberA, memberA, memberA.expectRefusal(), memberB)},
+		comboResource{path: "/read-only", beforeProbes: sendInOrder(memberA, memberA.withMethod("POST", "a").expectRefusal(), memberA.withMethod("DELETE", "").expectRefusal())},
+		comboResource{path: "/echo", beforeProbes: sendInOrder(memberA.withMethod("TRACE", "").expectRefusal())},
+		comboResource{path: "/purged", requiredRights: passwordRight, beforeProbes: sendInOrder(memberA, guestC.withMethod("PURGE", ""), guestC.withMethod("BAN", ""), guestC.withMethod("PURGE", "").with("Authorization", "Bearer wrong"))})
 }
 
 // clientCertificate returns a self-signed client certificate, and a file with it for client_ca.
@@ -305,7 +305,7 @@ func clientCertificate(t *testing.T) (file string, certificate *tls.Certificate)
 // withCertificate sends the request on a new connection with this SNI and, unless it is nil, this
 // client certificate.
 func (p comboProbe) withCertificate(protocol, name string, certificate *tls.Certificate) comboProbe {
-	return p.edit(func(v *comboVisit) {
+	return p.withEdit(func(v *comboVisit) {
 		round := v.site.round
 		config := &tls.Config{ServerName: name, InsecureSkipVerify: true} // the development certificate lacks the name
 		if certificate != nil {
@@ -345,7 +345,7 @@ func probeCertificates(d dice, s *comboSite) {
 		}
 	}
 	for _, path := range []string{"/page", "/route", "/rule"} {
-		s.serve(comboResource{path: path, script: script})
+		s.serve(comboResource{path: path, beforeProbes: script})
 	}
 }
 
@@ -354,7 +354,7 @@ func probeCertificates(d dice, s *comboSite) {
 func probesForPathSpellings(path string, outsider comboProbe) []comboProbe {
 	probes := []comboProbe{memberA}
 	for _, spell := range pathSpellings {
-		probes = append(probes, outsider.path(spell(path)).mayFail())
+		probes = append(probes, outsider.withPath(spell(path)).mayFail())
 	}
 	return probes
 }
@@ -363,33 +363,33 @@ func probesForPathSpellings(path string, outsider comboProbe) []comboProbe {
 func probeFileNames(d dice, s *comboSite) {
 	s.origin.add(`try: ["{path}", "{path}.html", "{path}/index.html"]`)
 	for _, path := range []string{"/report.html", "/docs/index.html"} {
-		s.configurePath(d.percent(50), path, s.accessCheckSettings("users"))
-		s.serve(comboResource{path: path, requiredRights: passwordRight, script: sendInOrder(probesForPathSpellings(path, visitorWithoutPassword)...)})
+		s.configurePath(d.withPercentChance(50), path, s.accessCheckSettings("users"))
+		s.serve(comboResource{path: path, requiredRights: passwordRight, beforeProbes: sendInOrder(probesForPathSpellings(path, visitorWithoutPassword)...)})
 	}
 	// The office gets /notes.txt from notes.txt.html, and others must not get that response.
 	s.configurePath(true, "/notes.txt.html", s.accessCheckSettings("allow"))
-	s.serve(comboResource{path: "/notes.txt.html", requiredRights: addressRight, script: sendInOrder(memberA.path("/notes.txt").mayFail(), visitorWithoutAllowedAddress.path("/notes.txt").mayFail())})
+	s.serve(comboResource{path: "/notes.txt.html", requiredRights: addressRight, beforeProbes: sendInOrder(memberA.withPath("/notes.txt").mayFail(), visitorWithoutAllowedAddress.withPath("/notes.txt").mayFail())})
 }
 
 func probeSiteRules(d dice, s *comboSite) {
-	s.configurePath(d.percent(50), "/lobby/*", s.addLoginService(d, ""))
+	s.configurePath(d.withPercentChance(50), "/lobby/*", s.addLoginService(d, ""))
 	redirects := "/mirror/* /:splat 200!\n/lobby/* /:splat 200\n"
 	s.protectWithEveryCheck(func(folder string, needs rights) {
 		path := folder + "/plan.txt"
 		redirects += fmt.Sprintf("/fixed%s %s 200\n", folder, path)
-		member := memberA.edit(func(v *comboVisit) { v.mustBePrivate = !strings.HasPrefix(folder, "/team5") }) // a deny list alone does not make it private
+		member := memberA.withEdit(func(v *comboVisit) { v.mustBePrivate = !strings.HasPrefix(folder, "/team5") }) // a deny list alone does not make it private
 		probes := []comboProbe{member}
 		for _, other := range []string{"/mirror" + path, "/fixed" + folder} {
-			probes = append(probes, memberA.path(other).mayFail(), visitorsLackingRights(needs)[0].path(other).mayFail())
+			probes = append(probes, memberA.withPath(other).mayFail(), visitorsLackingRights(needs)[0].withPath(other).mayFail())
 		}
-		s.serve(comboResource{path: path, requiredRights: needs, script: sendInOrder(append(probes, guestC.path("/lobby"+path).mayFail())...)})
+		s.serve(comboResource{path: path, requiredRights: needs, beforeProbes: sendInOrder(append(probes, guestC.withPath("/lobby"+path).mayFail())...)})
 	})
 	s.configurePath(true, "/drafts/404.html", s.accessCheckSettings("allow"))
-	s.serve(comboResource{path: "/drafts/404.html", requiredRights: addressRight, script: sendInOrder(memberA.path("/drafts/missing").mayFail(), visitorWithoutAllowedAddress.path("/drafts/missing").mayFail())})
+	s.serve(comboResource{path: "/drafts/404.html", requiredRights: addressRight, beforeProbes: sendInOrder(memberA.withPath("/drafts/missing").mayFail(), visitorWithoutAllowedAddress.withPath("/drafts/missing").mayFail())})
 	for i, path := range []string{"/hidden.html", "/gone/index.html"} {
 		redirects += fmt.Sprintf("%s %s %d!\n", path, startPage.path, []int{404, 410}[i])
-		s.serve(comboResource{path: path, requiredRights: unobtainableRight, script: sendInOrder(probesForPathSpellings(path, guestC)[1:]...)})
+		s.serve(comboResource{path: path, requiredRights: unobtainableRight, beforeProbes: sendInOrder(probesForPathSpellings(path, guestC)[1:]...)})
 	}
-	s.serve(comboResource{path: "/_headers", requiredRights: unobtainableRight, script: sendInOrder(guestC, guestC.path("/mirror/_headers"))})
+	s.serve(comboResource{path: "/_headers", requiredRights: unobtainableRight, beforeProbes: sendInOrder(guestC, guestC.withPath("/mirror/_headers"))})
 	noError(s.round.t, os.WriteFile(filepath.Join(s.directory, "_redirects"), []byte(redirects), 0o644))
 }

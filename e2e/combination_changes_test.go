@@ -41,7 +41,7 @@ func probePurges(_ dice, s *comboSite) {
 			scenario.send(forms[0])
 		}
 	}
-	s.serve(comboResource{path: "/news/today", header: []string{"Vary", "X-Plan"}, size: 3000, script: func(scenario *comboScenario) {
+	s.serve(comboResource{path: "/news/today", header: []string{"Vary", "X-Plan"}, size: 3000, beforeProbes: func(scenario *comboScenario) {
 		// One script covers all resources: concurrent purges for one would hide faults from another's
 		// probes.
 		play(scenario, forms, "URL purge", "prefix purge", "tag purge", "host purge", "soft purge")
@@ -74,7 +74,7 @@ func (s *comboScenario) purgeBy(kind string) {
 		return
 	}
 	url, version := s.url, s.site.version.Add(1)
-	s.send(memberB.withProtocol("h1").method("POST", "a"))
+	s.send(memberB.withProtocol("h1").withMethod("POST", "a"))
 	s.site.round.oracle.recordPurge(s.site, comboPurge{kind, version, func(v *comboVisit, _ *comboDocument) bool { return v.unsignedTarget == url }})
 }
 
@@ -86,8 +86,8 @@ func probePublishes(d dice, s *comboSite) {
 	s.configurePath(false, "/api", "origin: "+s.addOrigin("api", s.startServer(d, s.serveResource)))
 	s.serve(comboResource{path: "/page.html", size: 3000}, comboResource{path: "/other.js", size: 3000}, comboResource{path: "/app.js", size: 3000})
 	files := s.resources
-	s.serve(comboResource{path: "/api", reads: func(r *comboRequest) string { return r.host }, requireExactVariant: true, script: func(scenario *comboScenario) {
-		scenario.send(memberA, memberB.host("other."+s.name+".test")) // previews never share cache entries, with any origin
+	s.serve(comboResource{path: "/api", reads: func(r *comboRequest) string { return r.host }, requireExactVariant: true, beforeProbes: func(scenario *comboScenario) {
+		scenario.send(memberA, memberB.withHost("other."+s.name+".test")) // previews never share cache entries, with any origin
 		for i := range 2 {
 			for _, r := range files {
 				scenario.resource, scenario.url = r, r.path
@@ -122,22 +122,22 @@ func (s *comboSite) onReload(number int, change func()) {
 func probeAccessChecksAddedByReload(d dice, s *comboSite) {
 	s.addLoginService(d, "")
 	for i, check := range comboAccessChecks {
-		path, byRule := fmt.Sprint("/later/", i), check.ruleOnly || d.percent(50)
-		s.protectAfterReload(comboResource{path: path, script: sendInOrder(guestC, memberA, guestC)}, check.requiredRights, func() { s.configurePath(byRule, path, s.accessCheckSettings(check.name)) })
+		path, byRule := fmt.Sprint("/later/", i), check.ruleOnly || d.withPercentChance(50)
+		s.protectAfterReload(comboResource{path: path, beforeProbes: sendInOrder(guestC, memberA, guestC)}, check.requiredRights, func() { s.configurePath(byRule, path, s.accessCheckSettings(check.name)) })
 	}
 	// The reload replaces a password that edge has cached, and a signing secret, in their files.
 	users := strings.NewReplacer(`: "`, ":", `"`, "")
 	dir := siteDir(s.round.t, "users", users.Replace(userEntry("member", comboSecret)), "secret", comboSecret)
-	s.configurePath(d.percent(50), "/users", fmt.Sprintf(`access: {users_file: %q}`, filepath.Join(dir, "users")))
-	s.configurePath(d.percent(50), "/secret", fmt.Sprintf(`access: {signed: {secret_file: %q}}`, filepath.Join(dir, "secret")))
-	s.protectAfterReload(comboResource{path: "/users", requiredRights: passwordRight, script: sendInOrder(memberA)}, passwordRight|unobtainableRight, func() {
+	s.configurePath(d.withPercentChance(50), "/users", fmt.Sprintf(`access: {users_file: %q}`, filepath.Join(dir, "users")))
+	s.configurePath(d.withPercentChance(50), "/secret", fmt.Sprintf(`access: {signed: {secret_file: %q}}`, filepath.Join(dir, "secret")))
+	s.protectAfterReload(comboResource{path: "/users", requiredRights: passwordRight, beforeProbes: sendInOrder(memberA)}, passwordRight|unobtainableRight, func() {
 		writeFile(s.round.t, filepath.Join(dir, "users"), users.Replace(userEntry("member", "new")))
 	})
-	s.protectAfterReload(comboResource{path: "/secret", requiredRights: signatureRight, script: sendInOrder(memberA)}, signatureRight|unobtainableRight, func() {
+	s.protectAfterReload(comboResource{path: "/secret", requiredRights: signatureRight, beforeProbes: sendInOrder(memberA)}, signatureRight|unobtainableRight, func() {
 		writeFile(s.round.t, filepath.Join(dir, "secret"), "a-new-secret")
 	})
 	// Visitors' connections stay open across the reload that starts to require client certificates.
-	s.protectAfterReload(comboResource{path: "/certificate", script: sendInOrder(guestC.host("staff." + s.hostname()).withProtocol("h2"))}, certificateRight, func() {
+	s.protectAfterReload(comboResource{path: "/certificate", beforeProbes: sendInOrder(guestC.withHost("staff." + s.hostname()).withProtocol("h2"))}, certificateRight, func() {
 		file, _ := clientCertificate(s.round.t)
 		s.otherHosts[0].add(`client_ca: %q`, file)
 	})
@@ -155,7 +155,7 @@ func probeCacheKeysChangedByReload(_ dice, s *comboSite) {
 		s.configurePath(false, "/header", `cache: {key: {headers: [X-Visitor]}}`)
 	})
 	for _, path := range []string{"/bypass", "/header"} {
-		s.serve(comboResource{path: path, reads: readsHeader("X-Visitor"), script: func(scenario *comboScenario) {
+		s.serve(comboResource{path: path, reads: readsHeader("X-Visitor"), beforeProbes: func(scenario *comboScenario) {
 			if reloaded {
 				scenario.send(memberB)
 			}
@@ -167,7 +167,7 @@ func probeCacheKeysChangedByReload(_ dice, s *comboSite) {
 	s.onReload(1, func() { s.host.add(`cache: {key: {query: {deny: [page]}}}`) })
 	s.onReload(2, func() { s.host["cache"] = map[string]any{} })
 	plays := 0
-	s.serve(comboResource{path: "/list", script: func(scenario *comboScenario) {
+	s.serve(comboResource{path: "/list", beforeProbes: func(scenario *comboScenario) {
 		scenario.url = "/list?page=2&sort=name"
 		if plays++; plays == 3 {
 			scenario.purgeBy("URL purge")
@@ -182,10 +182,10 @@ func probeRewriteTargetsProtectedByReload(d dice, s *comboSite) {
 	noError(s.round.t, os.WriteFile(filepath.Join(s.directory, "_redirects"), []byte("/mirror/* /:splat 200!"), 0o644))
 	for i, check := range []comboAccessCheck{comboAccessChecks[0], oneOf(d, comboAccessChecks[1], comboAccessChecks[5], comboAccessChecks[6]), comboAccessChecks[4]} {
 		path := fmt.Sprintf("/later/%d.txt", i)
-		s.serve(comboResource{path: path, script: sendInOrder(guestC, guestC.path("/mirror"+path).mayFail())})
+		s.serve(comboResource{path: path, beforeProbes: sendInOrder(guestC, guestC.withPath("/mirror"+path).mayFail())})
 		entry := yamlBlock{}.add(`response: {set: {X-Robots-Tag: none}}`)
 		list := "routes"
-		if entry["path"] = path; d.percent(50) {
+		if entry["path"] = path; d.withPercentChance(50) {
 			list = "rules"
 			delete(entry.add(`when: {path: [%s]}`, path), "path")
 		}
@@ -201,7 +201,7 @@ func probeRewriteTargetsProtectedByReload(d dice, s *comboSite) {
 func probeMovedHostName(_ dice, s *comboSite) {
 	name := "docs." + s.hostname()
 	s.host.add(`names: [%s]`, name)
-	s.protectAfterReload(comboResource{path: "/plan", script: sendInOrder(guestC.host(name), memberA.host(name), guestC.host(name))}, passwordRight, func() {
+	s.protectAfterReload(comboResource{path: "/plan", beforeProbes: sendInOrder(guestC.withHost(name), memberA.withHost(name), guestC.withHost(name))}, passwordRight, func() {
 		s.host["names"] = []any{s.hostname()}
 		s.otherHosts = []yamlBlock{yamlBlock{}.add(`names: [%s], origin: %s, %s`, name, s.host["origin"], s.accessCheckSettings("users"))}
 	})
@@ -212,7 +212,7 @@ func probeReusedHostName(_ dice, s *comboSite) {
 	name := "docs." + s.hostname()
 	s.hostRights = passwordRight
 	s.host.add(`names: [%s], %s`, name, s.accessCheckSettings("users"))
-	s.serve(comboResource{path: "/plan.txt", script: sendInOrder(memberA, memberA.host(name).mayFail(), guestC.host(name).mayFail())})
+	s.serve(comboResource{path: "/plan.txt", beforeProbes: sendInOrder(memberA, memberA.withHost(name).mayFail(), guestC.withHost(name).mayFail())})
 	s.onReload(0, func() { s.host["names"] = []any{s.hostname()} })
 	s.onReload(1, func() { s.otherHosts = []yamlBlock{yamlBlock{}.add(`names: [%s], origin: published`, name)} })
 }

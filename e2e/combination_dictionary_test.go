@@ -10,7 +10,7 @@ func addDictionaries(d dice, s *comboSite) {
 	s.host.add(`cache: {compress: {dictionary: true}}`)
 	check, settings := s.chooseAccessCheck(d, allRights|unobtainableRight)
 	bundles := []*comboResource{{path: "/js/app-PRIVATE0.js", requiredRights: check.requiredRights}, {path: "/js/app-PUBLIC01.js"}, {path: "/js/app-PUBLIC02.js"}}
-	s.configurePath(check.ruleOnly || d.percent(50), bundles[0].path, settings)
+	s.configurePath(check.ruleOnly || d.withPercentChance(50), bundles[0].path, settings)
 	for _, r := range bundles {
 		r.prepareRequest = func(d dice, v *comboVisit) {
 			v.dictionary = s.round.oracle.document(s, oneOf(d, bundles...), "")

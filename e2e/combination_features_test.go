@@ -61,7 +61,7 @@ var comboFeatures = []struct {
 
 	// Rewrites and fallbacks.
 	{"origin folder", onApplication, 30, func(d dice, s *comboSite) {
-		if s.originFolder = "/shop"; d.percent(50) {
+		if s.originFolder = "/shop"; d.withPercentChance(50) {
 			s.origin.add(`url: "%s/shop"`, s.origin["url"])
 		} else {
 			s.rewritePrefix = s.originFolder
@@ -70,15 +70,15 @@ var comboFeatures = []struct {
 		s.serve(comboResource{path: "/../outside/plan.txt", requiredRights: unobtainableRight})
 	}},
 	{"strip_prefix", onAny, 40, func(d dice, s *comboSite) {
-		s.addAliasPrefix(d.percent(50), "/en", fmt.Sprintf(`strip_prefix: /en, add_prefix: %q`, s.rewritePrefix))
+		s.addAliasPrefix(d.withPercentChance(50), "/en", fmt.Sprintf(`strip_prefix: /en, add_prefix: %q`, s.rewritePrefix))
 	}},
 	{"rewrite.to", onAny, 25, func(d dice, s *comboSite) {
-		s.addAliasPrefix(d.percent(50), "/latest", fmt.Sprintf(`to: "%s/{1}"`, s.rewritePrefix))
+		s.addAliasPrefix(d.withPercentChance(50), "/latest", fmt.Sprintf(`to: "%s/{1}"`, s.rewritePrefix))
 	}},
 	{"try", onOrigin, 45, func(d dice, s *comboSite) {
 		s.origin.add(`try: ["{path}", "{path}.html", "{path}/index.html"]`)
 		s.serve(comboResource{path: "/about.html", aliases: []string{"/about"}})
-		if d.percent(60) {
+		if d.withPercentChance(60) {
 			s.origin.add(`try: [%s]`, s.rewritePrefix+startPage.path)
 		}
 	}},
@@ -109,7 +109,7 @@ var comboFeatures = []struct {
 	// Access.
 	{"login service", onAny, 100, func(d dice, s *comboSite) {
 		origin := s.name + "-web"
-		if s.backend != onApplication || d.percent(30) {
+		if s.backend != onApplication || d.withPercentChance(30) {
 			origin = s.addOrigin("login", s.startServer(d, serveLogin))
 		}
 		s.forwardAuthSettings = fmt.Sprintf(`{origin: %s, path: /verify, copy: [%s]}`, origin, oneOf(d, "", "Remote-User"))
@@ -118,8 +118,8 @@ var comboFeatures = []struct {
 		check, settings := s.chooseAccessCheck(d, inheritedRights)
 		s.hostRights = check.requiredRights
 		s.host.add("%s", settings)
-		s.configurePath(d.percent(50), "/open/*", `access: {public: true}`)
-		s.serve(comboResource{path: "/open/logo.svg", public: true}, comboResource{path: "/internal.txt", requiredRights: check.requiredRights})
+		s.configurePath(d.withPercentChance(50), "/open/*", `access: {public: true}`)
+		s.serve(comboResource{path: "/open/logo.svg", skipsAccessCheck: true}, comboResource{path: "/internal.txt", requiredRights: check.requiredRights})
 	}},
 	{"protected folder", onAny, 75, func(d dice, s *comboSite) { s.protectFolder(d, "/team") }},
 	{"protected folder with escapes", onAny, 40, func(d dice, s *comboSite) {
@@ -132,7 +132,7 @@ var comboFeatures = []struct {
 	{"protected file", onAny, 70, func(d dice, s *comboSite) {
 		path := oneOf(d, "/report.html", "/report.html", "/docs/index.html", "/metrics", "/admin.php")
 		check, settings := s.chooseAccessCheck(d, allRights|unobtainableRight)
-		s.configurePath(check.ruleOnly || d.percent(50), path, settings)
+		s.configurePath(check.ruleOnly || d.withPercentChance(50), path, settings)
 		s.serve(comboResource{path: path, requiredRights: check.requiredRights})
 	}},
 	{"compress.dictionary", onPublished, 100, addDictionaries},
@@ -142,7 +142,7 @@ var comboFeatures = []struct {
 			comboResource{path: "/archive/index.htm", aliases: []string{"/archive/"}}, comboResource{path: "/_headers", requiredRights: unobtainableRight})
 		for _, path := range []string{"/minutes.html", "/plans/index.htm", "/drafts/404.html"} {
 			check, settings := s.chooseAccessCheck(d, allRights|unobtainableRight)
-			s.configurePath(check.ruleOnly || d.percent(50), path, settings)
+			s.configurePath(check.ruleOnly || d.withPercentChance(50), path, settings)
 			s.serve(comboResource{path: path, requiredRights: check.requiredRights})
 		}
 	}},
@@ -151,7 +151,7 @@ var comboFeatures = []struct {
 		c := oneOf(d, [3]string{"cookies: [preview]", "Cookie", "preview=1"}, [3]string{"headers: [X-Preview]", "X-Preview", "preview=1"})
 		s.host.add(`rules: [{when: {%s}, %s}]`, c[0], settings)
 		s.serve(comboResource{path: "/draft", variantRights: check.requiredRights, reads: readsHeader(c[1]), prepareRequest: func(d dice, v *comboVisit) {
-			if v.header.Del(c[1]); d.percent(60) {
+			if v.header.Del(c[1]); d.withPercentChance(60) {
 				v.header.Set(c[1], c[2])
 				v.requiredRights |= check.requiredRights
 			}
@@ -168,15 +168,15 @@ var comboFeatures = []struct {
 		s.serve(comboResource{path: "/cookies", reads: readsHeader("Cookie")})
 	}},
 	{"key.headers", onApplication, 30, func(d dice, s *comboSite) {
-		s.configurePath(d.percent(50), "/tenant", `cache: {key: {headers: [X-Visitor]}}`)
+		s.configurePath(d.withPercentChance(50), "/tenant", `cache: {key: {headers: [X-Visitor]}}`)
 		s.serve(comboResource{path: "/tenant", reads: readsHeader("X-Visitor"), requireExactVariant: true})
 	}},
 	{"key.query", onAny, 30, func(d dice, s *comboSite) {
-		s.host.add(`cache: {key: {query: {deny: ["utm_*"], sort: %t}}}`, d.percent(50))
+		s.host.add(`cache: {key: {query: {deny: ["utm_*"], sort: %t}}}`, d.withPercentChance(50))
 	}},
 	{"request headers", onApplication, 40, func(d dice, s *comboSite) {
 		s.host.add(`request: {set: {X-Role: guest, X-Address: "{client}"}, remove: [X-Debug]}`)
-		s.configurePath(d.percent(50), "/copied", `request: {set: {X-Copy: "{header.X-Visitor}"}}`)
+		s.configurePath(d.withPercentChance(50), "/copied", `request: {set: {X-Copy: "{header.X-Visitor}"}}`)
 		s.serve(pageUsingTrustedHeaders("/role", "X-Role", "X-Debug"), pageWithVary("X-Address"), comboResource{path: "/copied", reads: readsHeader("X-Copy")})
 	}},
 	{"rule for one visitor", onApplication, 40, func(d dice, s *comboSite) {
@@ -192,7 +192,7 @@ var comboFeatures = []struct {
 		s.host.add(`response: {set: {Access-Control-Allow-Origin: "https://{header.X-Visitor}.test"}}`)
 	}},
 	{"bypass", onApplication, 40, func(d dice, s *comboSite) {
-		s.configurePath(d.percent(50), "/api/*", `cache: {bypass: true}`)
+		s.configurePath(d.withPercentChance(50), "/api/*", `cache: {bypass: true}`)
 		s.serve(comboResource{path: "/api/me", reads: readsHeader("X-Visitor"), requireExactVariant: true, unstorable: true})
 	}},
 	{"freshness", onAny, 40, func(d dice, s *comboSite) {
@@ -205,7 +205,7 @@ var comboFeatures = []struct {
 		}
 	}},
 	{"compression", onAny, 50, func(d dice, s *comboSite) {
-		s.host.add(`cache: {compress: {min_bytes: 100, passing: %t, codings: [%s]}}`, d.percent(70), oneOf(d, "gzip", "br", "zstd", "br, zstd, gzip"))
+		s.host.add(`cache: {compress: {min_bytes: 100, passing: %t, codings: [%s]}}`, d.withPercentChance(70), oneOf(d, "gzip", "br", "zstd", "br, zstd, gzip"))
 		// Only the first request for a file can be a compressed miss, so all requests for these accept compression.
 		accept := func(_ dice, v *comboVisit) { v.header.Set("Accept-Encoding", "gzip, br, zstd") }
 		for i := range 3 {
@@ -268,12 +268,12 @@ func (s *comboSite) chooseAccessCheck(d dice, among rights) (comboAccessCheck, s
 
 func (s *comboSite) protectFolder(d dice, folder string) {
 	check, settings := s.chooseAccessCheck(d, allRights|unobtainableRight)
-	byRule, pattern := check.ruleOnly || d.percent(40), escapedPath(folder)
+	byRule, pattern := check.ruleOnly || d.withPercentChance(40), escapedPath(folder)
 	s.configurePath(byRule, pattern+"/*", settings)
-	if d.percent(50) {
+	if d.withPercentChance(50) {
 		// An inner route replaces the address list and methods of an outer route; an inner rule keeps
 		// them.
-		innerRule := d.percent(25) || !byRule && !inheritedRights.include(check.requiredRights)
+		innerRule := d.withPercentChance(25) || !byRule && !inheritedRights.include(check.requiredRights)
 		folder += "/files"
 		s.configurePath(innerRule, pattern+"/files/*", oneOf(d, `cache: {freshness: [{lifetime: 1h}]}`, `response: {set: {X-Robots-Tag: none}}`))
 	}
@@ -313,7 +313,7 @@ func addPersonalPages(d dice, s *comboSite) {
 		comboResource{path: "/search", reads: func(r *comboRequest) string { return r.query }},
 		comboResource{path: "/home", reads: readsSession, respond: sendWithMemberHeaders("Cache-Control", "private")},
 		comboResource{path: "/token", reads: readsHeader("Authorization"), prepareRequest: func(d dice, v *comboVisit) {
-			if d.percent(60) {
+			if d.withPercentChance(60) {
 				v.header.Set("Authorization", "Bearer "+v.visitor.marker)
 			}
 		}},
@@ -336,7 +336,7 @@ func pageUsingTrustedHeaders(path string, names ...string) comboResource {
 }
 
 func maybeSetOriginHeader(d dice, v *comboVisit) {
-	if d.percent(50) {
+	if d.withPercentChance(50) {
 		v.header.Set("Origin", oneOf(d, "https://app.test", "https://shop.test"))
 	}
 }
@@ -344,7 +344,7 @@ func maybeSetOriginHeader(d dice, v *comboVisit) {
 func addGraphQL(d dice, s *comboSite) {
 	query := func(d dice, v *comboVisit) {
 		maybeSetOriginHeader(d, v)
-		if d.percent(60) {
+		if d.withPercentChance(60) {
 			v.addQuery(oneOf(d, "query=%7Bviewer%7D", "documentId=viewer", "queryId=viewer"))
 			return
 		}
@@ -353,7 +353,7 @@ func addGraphQL(d dice, s *comboSite) {
 			`{"query": "query($id: ID) {user(id: $id)}", "variables": {"id": "`+v.visitor.marker+`"}}`)
 	}
 	header := []string{"Content-Type", "application/json", "Cache-Control", ""}
-	s.configurePath(d.percent(30), "/graphql/*", `graphql: true, cache: {freshness: [{lifetime: 1h}]}`)
+	s.configurePath(d.withPercentChance(30), "/graphql/*", `graphql: true, cache: {freshness: [{lifetime: 1h}]}`)
 	s.serve(comboResource{path: "/graphql/viewer", header: header, prepareRequest: query, reads: func(r *comboRequest) string { return readsSession(r) + r.body }},
 		comboResource{path: "/graphql/posts", header: header, prepareRequest: query, reads: readsHeader("Origin"), requireExactVariant: true, size: 3000},
 		comboResource{path: "/graphql/menu", header: header, prepareRequest: func(_ dice, v *comboVisit) {
@@ -378,21 +378,21 @@ func addGraphQL(d dice, s *comboSite) {
 func addUploads(d dice, s *comboSite) {
 	upload := comboResource{path: "/upload", reads: readsHeader("X-Visitor"), requireExactVariant: true, unstorable: true, prepareRequest: func(d dice, v *comboVisit) {
 		v.method, v.body = oneOf(d, "POST", "PUT"), strings.Repeat(v.id+" ", oneOf(d, 1, 100, 4000, 15_000))
-		v.bodyWithoutLength = d.percent(70)
+		v.bodyWithoutLength = d.withPercentChance(70)
 		v.header.Set("Content-Type", oneOf(d, "multipart/form-data; boundary=x", "application/zip", "application/octet-stream"))
-		if d.percent(30) {
+		if d.withPercentChance(30) {
 			v.header.Set("Sec-Fetch-Dest", "empty")
 		}
 	}}
 	s.serve(upload)
 	check, settings := s.chooseAccessCheck(d, allRights)
 	upload.path, upload.requiredRights = "/import", check.requiredRights
-	s.configurePath(d.percent(50), upload.path, settings)
+	s.configurePath(d.withPercentChance(50), upload.path, settings)
 	s.serve(upload)
 }
 
 func addSharedEvents(d dice, s *comboSite) {
-	s.configurePath(d.percent(30), "/events/*", `events: {share: true}`)
+	s.configurePath(d.withPercentChance(30), "/events/*", `events: {share: true}`)
 	for _, stream := range []comboResource{
 		{path: "/scores"},
 		{path: "/session", reads: readsSession, header: []string{"Vary", "Cookie"}},
@@ -401,7 +401,7 @@ func addSharedEvents(d dice, s *comboSite) {
 	} {
 		stream.path, stream.respond = "/events"+stream.path, sendEventStream
 		stream.prepareRequest = func(d dice, v *comboVisit) {
-			if v.header.Set("Accept", "text/event-stream"); d.percent(40) {
+			if v.header.Set("Accept", "text/event-stream"); d.withPercentChance(40) {
 				v.header.Set("Last-Event-Id", oneOf(d, "1", "expired"))
 			}
 		}

@@ -89,14 +89,14 @@ func probeURL(_ dice, s *comboSite) {
 		memberA.withProtocol("h1"), memberB.withProtocol("h2"), guestC.withProtocol("h1").with("X-Forwarded-Proto", "https"), trustedProxy.withProtocol("h1").with("X-Forwarded-Proto", "https"))
 	s.probe(comboResource{path: "/host", reads: readsAll(func(r *comboRequest) string { return r.host }, readsHeader("X-Forwarded-Host")),
 		expectedVariant: func(v *comboVisit) string { return strings.Repeat(strings.ToLower(v.host)+"|", 2) }},
-		memberA.host(strings.ToUpper(name)), memberB, memberA.host("www."+name), memberB.host(name+":1337"), memberA.host("a.shops."+name), memberB.host("b.shops."+name))
+		memberA.withHost(strings.ToUpper(name)), memberB, memberA.withHost("www."+name), memberB.withHost(name+":1337"), memberA.withHost("a.shops."+name), memberB.withHost("b.shops."+name))
 	s.probe(comboResource{path: "/a/b", reads: func(r *comboRequest) string { return r.path }},
-		memberA, memberB.path("/a%2Fb"), memberA.path("/A/b"), memberB.path("/a/b/"), memberA.path("/a//b"))
+		memberA, memberB.withPath("/a%2Fb"), memberA.withPath("/A/b"), memberB.withPath("/a/b/"), memberA.withPath("/a//b"))
 	long := strings.Repeat("x", 3000)
 	s.probe(comboResource{path: "/search", reads: func(r *comboRequest) string { return strings.ReplaceAll(r.query, long, "") }},
 		append(probesForQueries("q=a", "q=A", "q=a&r=b", "r=b&q=a", "q=a%26r%3Db", "q=a&utm_source=b", long+"=1", long+"=2"), guestC)...)
 	s.probe(comboResource{path: "/body", reads: func(r *comboRequest) string { return r.body }},
-		memberA.method("GET", "a"), guestC, memberB.method("GET", "b"))
+		memberA.withMethod("GET", "a"), guestC, memberB.withMethod("GET", "b"))
 	s.probe(comboResource{path: "/untrusted", reads: readsForgedHeaders, expectedVariant: constantVariant("")},
 		memberA.withForgedHeaders("Forwarded", "X-Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Forwarded-Port", "X-Forwarded-Prefix",
 			"X-Real-Ip", "X-Client-Ip", "True-Client-Ip", "X-Cluster-Client-Ip", "Proxy", "Alt-Used", "Early-Data"),
@@ -114,10 +114,10 @@ func probeSharedHost(_ dice, s *comboSite) {
 		return r.host + " " + r.header.Get("X-Forwarded-Host") + " " + forwarded
 	}
 	own := name + " " + name + " " + name
-	s.probe(comboResource{path: "/redirect", reads: seen, expectedVariant: constantVariant(own)}, memberA.host(name+":1337"), memberB, memberA.host("www."+name))
+	s.probe(comboResource{path: "/redirect", reads: seen, expectedVariant: constantVariant(own)}, memberA.withHost(name+":1337"), memberB, memberA.withHost("www."+name))
 	s.serve(comboResource{path: "/posted", header: []string{"Content-Location", "/posted"}, reads: func(r *comboRequest) string { return r.host }, requireExactVariant: true,
-		script: sendInOrder(memberA.host(name+":1337").method("POST", "a"), memberB)})
-	s.probe(comboResource{path: "/site", reads: readsHeader("X-Site"), expectedVariant: constantVariant(name)}, memberA.host("www."+name), memberB)
+		beforeProbes: sendInOrder(memberA.withHost(name+":1337").withMethod("POST", "a"), memberB)})
+	s.probe(comboResource{path: "/site", reads: readsHeader("X-Site"), expectedVariant: constantVariant(name)}, memberA.withHost("www."+name), memberB)
 }
 
 func probeQueries(d dice, s *comboSite) {
@@ -129,23 +129,23 @@ func probeQueries(d dice, s *comboSite) {
 		append(probesForQueries("id=1", "id=2", "%69d=3", "page2=4", "x=1;id=5", strings.Repeat("x&", 130)+"id=6"), guestC)...)
 	for _, path := range []string{"/deny", "/allow"} {
 		// A parameter that is not in the key may reach the origin only if the response is not stored.
-		s.serve(comboResource{path: path + "/dropped", reads: readsParameter("ref"), probes: []comboProbe{memberA.query("ref=$"), guestC}},
+		s.serve(comboResource{path: path + "/dropped", reads: readsParameter("ref"), probes: []comboProbe{memberA.withQuery("ref=$"), guestC}},
 			comboResource{path: path + "/posted", reads: readsParameter("ref"), header: []string{"Content-Location", path + "/posted?ref=$variant"},
-				script: sendInOrder(memberA.query("ref=$").method("POST", "a"), guestC)},
+				beforeProbes: sendInOrder(memberA.withQuery("ref=$").withMethod("POST", "a"), guestC)},
 			comboResource{path: path + "/head", respond: func(w http.ResponseWriter, r *http.Request, doc *comboDocument) {
 				sendWith304("X-Referrer", r.URL.Query().Get("ref"))(w, r, doc)
-			}, script: sendInOrder(guestC, asForwardedHEAD(memberA.query("ref=$")), guestC)})
+			}, beforeProbes: sendInOrder(guestC, asForwardedHEAD(memberA.withQuery("ref=$")), guestC)})
 	}
 }
 
 // asForwardedHEAD turns p into a HEAD request that edge forwards even if the response is stored. See
 // sendWith304.
 func asForwardedHEAD(p comboProbe) comboProbe {
-	return p.method("HEAD", "").with("If-Match", `"other"`)
+	return p.withMethod("HEAD", "").with("If-Match", `"other"`)
 }
 
 func probeKeyHeaders(d dice, s *comboSite) {
-	s.configurePath(d.percent(50), "/keyed/*", `cache: {key: {headers: [X-Tenant, X-Plan, X-Forwarded-For]}}`)
+	s.configurePath(d.withPercentChance(50), "/keyed/*", `cache: {key: {headers: [X-Tenant, X-Plan, X-Forwarded-For]}}`)
 	long := strings.Repeat("x", 600)
 	s.probe(comboResource{path: "/keyed/values", reads: func(r *comboRequest) string { return fmt.Sprintf("%q", r.header["X-Tenant"]) }},
 		append(probesForHeaderValues("X-Tenant", "a", "b", "A", "", "a\nb", "a\nc", "c\nb", "ab", long+"1", long+"2"), guestC)...)
@@ -157,14 +157,14 @@ func probeKeyHeaders(d dice, s *comboSite) {
 			return ""
 		}
 		return v.header.Get("X-Tenant")
-	}, script: sendInOrder(memberA.withProtocol("h1").with("X-Tenant", "a").with("Connection", "X-Tenant"), memberB.withProtocol("h1").with("X-Tenant", "a"))})
+	}, beforeProbes: sendInOrder(memberA.withProtocol("h1").with("X-Tenant", "a").with("Connection", "X-Tenant"), memberB.withProtocol("h1").with("X-Tenant", "a"))})
 
-	s.configurePath(d.percent(50), "/set/*", `request: {set: {X-Copy: "{header.X-Tenant}", X-Role: guest}, default: {X-Second: "{header.X-Plan}"}, remove: [X-Debug]}`)
+	s.configurePath(d.withPercentChance(50), "/set/*", `request: {set: {X-Copy: "{header.X-Tenant}", X-Role: guest}, default: {X-Second: "{header.X-Plan}"}, remove: [X-Debug]}`)
 	s.probe(comboResource{path: "/set/copy", reads: readsAll(readsHeader("X-Copy"), readsHeader("X-Second")),
 		expectedVariant: func(v *comboVisit) string { return v.header.Get("X-Tenant") + "|" + v.header.Get("X-Plan") + "|" }},
 		memberA.with("X-Tenant", "$"), memberB.with("X-Plan", "$"), guestC)
 	s.probe(comboResource{path: "/set/forged", reads: readsForgedHeaders, expectedVariant: constantVariant("")}, memberA.withForgedHeaders("X-Copy", "X-Role", "X-Debug"), guestC)
-	s.configurePath(d.percent(50), "/country", `request: {set: {X-Country: "{country}"}}`)
+	s.configurePath(d.withPercentChance(50), "/country", `request: {set: {X-Country: "{country}"}}`)
 	s.probe(comboResource{path: "/country", reads: readsHeader("X-Country"), expectedVariant: countryOf}, germanClientProbe, usClientProbe, guestC)
 }
 
@@ -197,7 +197,7 @@ func probeKeyCookies(d dice, s *comboSite) {
 	s.probe(comboResource{path: "/others/values", reads: readsSession}, sessionA, sessionB, guestC)
 	s.probe(comboResource{path: "/only/values", reads: readsCookies("my_id"), header: []string{"Vary", "Cookie"}}, cookies[0], cookies[1], cookies[5], guestC)
 	s.serve(comboResource{path: "/only/dropped", reads: readsHeader("Cookie"), probes: []comboProbe{sessionA, memberB.with("Cookie", "my.id=$"), memberA.with("Cookie", "$"), guestC}},
-		comboResource{path: "/only/posted", reads: readsSession, header: []string{"Content-Location", "/only/posted"}, script: sendInOrder(sessionA.method("POST", "a"), guestC)})
+		comboResource{path: "/only/posted", reads: readsSession, header: []string{"Content-Location", "/only/posted"}, beforeProbes: sendInOrder(sessionA.withMethod("POST", "a"), guestC)})
 	s.probe(comboResource{path: "/only/private", reads: readsSession, header: []string{"Cache-Control", "private"}}, sessionA, sessionB, guestC)
 	s.probe(comboResource{path: "/only/refused", reads: readsSession, shouldFail: lacksSession, failStatus: 403, failHeader: []string{}}, sessionA, sessionB, guestC)
 
@@ -205,7 +205,7 @@ func probeKeyCookies(d dice, s *comboSite) {
 	for path, cookie := range map[string]string{"/named": "my_id=a; session=$", "/pattern": "my_a=1; my_ad=$", "/others": "_ga=$"} {
 		keyed, _, _ := strings.Cut(strings.TrimPrefix(cookie, "_ga=$"), ";")
 		page := undeclaredPersonalPage(path+"/unmarked", lastModifiedOnlyHeaders)
-		page.looksStatic, page.script = false, sendInOrder(memberA.with("Cookie", cookie), memberB.with("Cookie", keyed))
+		page.looksStatic, page.beforeProbes = false, sendInOrder(memberA.with("Cookie", cookie), memberB.with("Cookie", keyed))
 		s.serve(page)
 	}
 }
@@ -236,12 +236,12 @@ func probeVary(d dice, s *comboSite) {
 		sendDocument(w, r, doc)
 	}}, a, b.with("X-Tenant", "a"), b.with("X-Tenant", "b"), b)
 
-	s.configurePath(d.percent(50), "/language", `cache: {vary: {Accept-Language: [de, en]}}`)
+	s.configurePath(d.withPercentChance(50), "/language", `cache: {vary: {Accept-Language: [de, en]}}`)
 	s.probe(comboResource{path: "/language", header: []string{"Vary", "Accept-Language"}, reads: readsCGIVariables([]string{"Accept-Language"}), expectedVariant: func(v *comboVisit) string {
 		return map[string]string{"de-CH": "de", "en, fr": "en", "de;q=0, en": "en"}[v.header.Get("Accept-Language")]
 	}}, append(probesForHeaderValues("Accept-Language", "fr", "de-CH", "de;q=0, en", "en, fr"), memberA.with("Accept_Language", "it"), guestC)...)
 
-	s.configurePath(d.percent(50), "/client/*", `request: {set: {X-Address: "{client}", X-Trace: "{id}"}}`)
+	s.configurePath(d.withPercentChance(50), "/client/*", `request: {set: {X-Address: "{client}", X-Trace: "{id}"}}`)
 	for _, name := range []string{"X-Forwarded-For", "X_Forwarded_For", "Forwarded", "X-Address", "X-Trace", "X-Request-Id", "X-Plan, *"} {
 		s.probe(personalPage("/client/"+url.PathEscape(strings.Trim(name, ", *")), "Vary", name), memberA, memberB)
 	}
@@ -263,7 +263,7 @@ func probeRuleKeys(d dice, s *comboSite) {
 	}{
 		{`headers: [X-Beta]`, memberA.with("X-Beta", "1"), memberB},
 		{`cookies: [beta]`, memberA.with("Cookie", "beta=1"), memberB},
-		{`query: [beta]`, memberA.query("beta=1"), memberB},
+		{`query: [beta]`, memberA.withQuery("beta=1"), memberB},
 		{`clients: [` + officeNetwork + `0/24]`, memberA, guestC},
 		{`countries: [DE]`, germanClientProbe, usClientProbe},
 		{`ports: [` + strings.Join(ports, ", ") + `]`, secure.withProtocol("h1"), secure.withProtocol("h2")},
@@ -305,7 +305,7 @@ func probeRuleKeys(d dice, s *comboSite) {
 		path, needs := fmt.Sprint("/draft/", i), []rights{passwordRight, addressRight, addressRight}[i]
 		rule(path, settings)
 		s.probe(comboResource{path: path, reads: readsHeader("X-Beta"), variantRights: needs},
-			beta.edit(func(v *comboVisit) { v.requiredRights = needs }), guestC, guestC.with("X-Beta", "1").expectRefusal())
+			beta.withEdit(func(v *comboVisit) { v.requiredRights = needs }), guestC, guestC.with("X-Beta", "1").expectRefusal())
 	}
 }
 
@@ -313,10 +313,10 @@ func probeRuleKeys(d dice, s *comboSite) {
 // and slices. A page with no-cache is replaced under the same key.
 func probeCompressedCopiesAndSlices(d dice, s *comboSite) {
 	const start, end = "bytes=0-299", "bytes=1048000-1048999"
-	s.configurePath(d.percent(50), "/keyed/*", `cache: {key: {headers: [X-Visitor]}}`)
+	s.configurePath(d.withPercentChance(50), "/keyed/*", `cache: {key: {headers: [X-Visitor]}}`)
 	for _, c := range [][]string{{"/keyed"}, {"/varying", "Vary", "X-Visitor"}, {"/replaced", "Cache-Control", "no-cache"}, {"/private", "Cache-Control", "private, max-age=3600"}} {
 		page := comboResource{path: c[0] + "/page", header: c[1:], size: 3000, reads: readsHeader("X-Visitor"), requireExactVariant: true}
-		page.script = func(s *comboScenario) {
+		page.beforeProbes = func(s *comboScenario) {
 			for _, p := range []comboProbe{memberA, memberB} {
 				for _, coding := range []string{"gzip", "gzip", "br", "gzip", "identity"} {
 					s.send(p.with("Accept-Encoding", coding))
@@ -324,15 +324,15 @@ func probeCompressedCopiesAndSlices(d dice, s *comboSite) {
 			}
 		}
 		video := comboResource{path: c[0] + "/video", header: append([]string{"Content-Type", "video/mp4"}, c[1:]...), size: 1_100_000, reads: page.reads, requireExactVariant: true}
-		video.script = sendInOrder(memberA.with("Range", start), memberA.with("Range", end), memberB.with("Range", start), memberB.with("Range", end))
+		video.beforeProbes = sendInOrder(memberA.with("Range", start), memberA.with("Range", end), memberB.with("Range", start), memberB.with("Range", end))
 		s.serve(page, video)
 	}
-	s.configurePath(d.percent(50), "/reloaded", `cache: {request_directives: true}`)
+	s.configurePath(d.withPercentChance(50), "/reloaded", `cache: {request_directives: true}`)
 	s.serve(comboResource{path: "/reloaded", header: []string{"Content-Type", "video/mp4"}, size: 1_100_000, reads: readsHeader("X-Visitor"), requireExactVariant: true,
-		script: sendInOrder(memberA.with("Range", end), memberB.with("Range", start).with("Cache-Control", "no-cache"), memberB.with("Range", end))})
+		beforeProbes: sendInOrder(memberA.with("Range", end), memberB.with("Range", start).with("Cache-Control", "no-cache"), memberB.with("Range", end))})
 	// The ETag is the same for all visitors, but the end of a member's download is personal.
 	stamped := comboResource{path: "/stamped", header: []string{"Content-Type", "video/mp4", "ETag", `"1"`}, size: 1_100_000, mayAbort: true, reads: readsSession,
-		script: sendInOrder(guestC.with("Range", "bytes=0-299"), sessionA.with("Range", "bytes=-300"), guestC.with("Range", "bytes=-300"))}
+		beforeProbes: sendInOrder(guestC.with("Range", "bytes=0-299"), sessionA.with("Range", "bytes=-300"), guestC.with("Range", "bytes=-300"))}
 	unmarked := stamped
 	unmarked.path, unmarked.header = "/unmarked", slices.Concat(stamped.header, bothValidatorHeaders)
 	stamped.respond = sendWithMemberHeaders("Cache-Control", "private")
@@ -343,7 +343,7 @@ func probeGraphQL(d dice, s *comboSite) {
 	s.host.add(`graphql: true, cache: {freshness: [{lifetime: 1h}], key: {cookies: [plan]}}`)
 	header := []string{"Content-Type", "application/json", "Cache-Control", ""}
 	post := func(p comboProbe, body string) comboProbe {
-		return p.method("POST", body).with("Content-Type", "application/json")
+		return p.withMethod("POST", body).with("Content-Type", "application/json")
 	}
 	var bodies []comboProbe
 	for _, body := range []string{`"{a}"`, `"{b}"`, `"{a(x: \"b c\")}"`, `"{a(x: \"b  c\")}"`, `"{a}", "variables": {"id": 1}`, `"{a}", "variables": {"id": 2}`,
@@ -355,7 +355,7 @@ func probeGraphQL(d dice, s *comboSite) {
 		probesForQueries("query=%7Ba%7D", "query=%7Bb%7D", "query=%7Ba%7D&variables=%7B%22id%22:1%7D", "query=%7Ba%7D&shop=1")...)
 	for path, send := range map[string]func(comboProbe) comboProbe{
 		"/posted": func(p comboProbe) comboProbe { return post(p, `{"query": "{a}"}`) },
-		"/named":  func(p comboProbe) comboProbe { return p.query("queryId=a") },
+		"/named":  func(p comboProbe) comboProbe { return p.withQuery("queryId=a") },
 	} {
 		s.probe(comboResource{path: path, header: header, reads: readsAll(readsHeader("Cookie"), readsHeader("Origin"), readsHeader("Authorization"))},
 			send(sessionA), send(memberB.with("Cookie", "$")), send(memberA.with("Cookie", "plan=$")), send(memberB.with("Authorization", "Bearer $")),
@@ -372,7 +372,7 @@ func probeEvents(d dice, s *comboSite) {
 	s.host.add(`events: {share: true}, cache: {key: {headers: [X-Tenant]}, no_store_headers: [X-Logged-In]}`)
 	stream := func(r comboResource, a, b comboProbe) {
 		r.respond, r.requireExactVariant = sendEventStream, true
-		r.script = func(s *comboScenario) {
+		r.beforeProbes = func(s *comboScenario) {
 			s.sendWhileLeaderInFlight(a.with("Accept", "text/event-stream"), func() {}, b.with("Accept", "text/event-stream"))
 		}
 		s.serve(r)

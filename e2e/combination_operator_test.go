@@ -28,11 +28,11 @@ func (r *comboRound) addNodes(program string) {
 		n.program, n.args = program, []string{"serve", "--config", filepath.Join(r.t.TempDir(), "edge.yaml")}
 		r.nodes = append(r.nodes, n)
 		settings := yamlBlock{}.add(`node: %s, data: %q, log: {level: error}, admin: {listen: %q}, server: {http: [%q], https: [%q], access_log: {path: %q}}`,
-			n.name, n.data, n.admin, n.http, n.https, filepath.Join(n.data, "access.log"))
+			n.name, n.dataDir, n.admin, n.http, n.https, filepath.Join(n.dataDir, "access.log"))
 		// Clients keep spare connections, and do not repeat a POST if edge closes one as they use it.
 		settings.add(`server: {limits: {header_timeout: 1h, idle_timeout: 1h}, forwarded: {trust: [%s]}}`, proxyAddress)
-		if d.percent(60) || r.seed == 1 {
-			settings.add(`store: {memory: {bytes: 8MiB}, disk: [{path: %q, bytes: 256MiB}]}`, filepath.Join(n.data, "cache"))
+		if d.withPercentChance(60) || r.seed == 1 {
+			settings.add(`store: {memory: {bytes: 8MiB}, disk: [{path: %q, bytes: 256MiB}]}`, filepath.Join(n.dataDir, "cache"))
 		}
 		if size > 1 { // with timeouts that keep nodes healthy on a busy machine
 			location := "fra"
@@ -44,13 +44,13 @@ func (r *comboRound) addNodes(program string) {
 		if i > 0 {
 			settings.add(`cluster: {seeds: [%q]}`, r.nodes[0].listen)
 		}
-		r.settings = append(r.settings, settings)
+		r.nodeSettings = append(r.nodeSettings, settings)
 	}
 }
 
 // configuration returns the configuration file of a node with these sites.
 func (r *comboRound) configuration(node int, sites ...*comboSite) string {
-	file, origins := maps.Clone(r.settings[node]), map[string]yamlBlock{}
+	file, origins := maps.Clone(r.nodeSettings[node]), map[string]yamlBlock{}
 	var hosts []yamlBlock
 	for _, s := range sites {
 		hosts = append(append(hosts, s.host), s.otherHosts...)
@@ -90,7 +90,7 @@ func awaitCluster(t *testing.T, nodes []*clusterNode) {
 }
 
 // post calls the admin API, which must respond with 200.
-func (r *comboRound) post(n *clusterNode, path, body string) error {
+func (r *comboRound) postAdmin(n *clusterNode, path, body string) error {
 	<-r.adminRateTicker.C
 	if status, text := n.adminRequest(r.t, "POST", path, body); status != http.StatusOK {
 		return fmt.Errorf("POST %s %s on %s: status %d: %s", path, body, n.name, status, text)
@@ -107,7 +107,7 @@ func (s *comboSite) updateContent(through *clusterNode) error {
 	if err := s.writeFiles(); err != nil || s.backend != onPublished {
 		return err
 	}
-	out, err := exec.Command(through.program, "publish", s.directory, "--data", through.data, "--host", s.hostname()).CombinedOutput()
+	out, err := exec.Command(through.program, "publish", s.directory, "--data", through.dataDir, "--host", s.hostname()).CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("edge publish: %w: %s", err, out)
 	}
@@ -119,11 +119,11 @@ func (s *comboSite) choosePurge(d dice) string {
 	switch {
 	case s.backend == onPublished:
 		return "publish"
-	case s.backend == onApplication && d.percent(25):
+	case s.backend == onApplication && d.withPercentChance(25):
 		return "tag purge"
-	case d.percent(50):
+	case d.withPercentChance(50):
 		return "URL purge"
-	case d.percent(60):
+	case d.withPercentChance(60):
 		return "prefix purge"
 	}
 	return oneOf(d, "host purge", "full purge")
@@ -176,7 +176,7 @@ func (s *comboScenario) purge(d dice, kind string) error {
 		body = `{"all": true}`
 	}
 	if body != "" {
-		if err := round.post(n, "/v1/purges?wait=all&timeout=30s", body); err != nil {
+		if err := round.postAdmin(n, "/v1/purges?wait=all&timeout=30s", body); err != nil {
 			return err
 		}
 	}
@@ -192,7 +192,7 @@ func (s *comboScenario) reload(d dice) error {
 	round.reloadMu.Lock()
 	defer round.reloadMu.Unlock()
 	s.site.host.add(oneOf(d, `response: {set: {X-Revision: r%d}}`, `request: {set: {X-Revision: r%d}}`, `cache: {stale_if_error: 1h%ds}`), s.number)
-	if s.site.backend&onServer != 0 && d.percent(50) {
+	if s.site.backend&onServer != 0 && d.withPercentChance(50) {
 		s.site.origin.add(`header_timeout: 1m%ds`, s.number)
 	}
 	return round.reloadNodes()
@@ -200,7 +200,7 @@ func (s *comboScenario) reload(d dice) error {
 
 func (r *comboRound) reloadNodes() error {
 	for i, n := range r.nodes {
-		if err := errors.Join(r.writeConfiguration(i), r.post(n, "/v1/reload", "")); err != nil {
+		if err := errors.Join(r.writeConfiguration(i), r.postAdmin(n, "/v1/reload", "")); err != nil {
 			return err
 		}
 	}
@@ -216,7 +216,7 @@ func (r *comboRound) restart(d dice) error {
 	if metricSumIn(r.t, n.adminText(r.t, "/metrics"), "edge_panics_total") > 0 {
 		return fmt.Errorf("%s panicked", n.name)
 	}
-	if out, err := exec.Command(n.program, "restart", "--data", n.data).CombinedOutput(); err != nil {
+	if out, err := exec.Command(n.program, "restart", "--data", n.dataDir).CombinedOutput(); err != nil {
 		return fmt.Errorf("edge restart: %w: %s", err, out)
 	}
 	for _, v := range r.oracle.visitors {

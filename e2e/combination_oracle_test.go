@@ -58,7 +58,7 @@ func (d *comboDocument) requiredRights() rights {
 	return d.site.requiredRights(d.resource)
 }
 
-var documentStamp = regexp.MustCompile(`doc#\d+#`)
+var documentStampPattern = regexp.MustCompile(`doc#\d+#`)
 
 func (d *comboDocument) String() string {
 	return fmt.Sprintf("%s (%s%s, version %d, variant %q)", d.stamp, d.site.hostname(), d.resource.path, d.version, d.variant)
@@ -77,7 +77,7 @@ type comboOracle struct {
 
 	mu                  sync.Mutex
 	documents           map[documentKey]*comboDocument
-	stamps              map[string]*comboDocument
+	documentsByStamp    map[string]*comboDocument
 	visits              map[string]*comboVisit
 	purges              map[*comboSite][]comboPurge
 	unstorableVisits    []*comboVisit        // subject to check 4
@@ -91,7 +91,7 @@ type comboFinding struct {
 }
 
 func newComboOracle(coverage *counterMap) *comboOracle {
-	return &comboOracle{coverage: coverage, documents: map[documentKey]*comboDocument{}, stamps: map[string]*comboDocument{},
+	return &comboOracle{coverage: coverage, documents: map[documentKey]*comboDocument{}, documentsByStamp: map[string]*comboDocument{},
 		visits: map[string]*comboVisit{}, purges: map[*comboSite][]comboPurge{}, lastCookielessFetch: map[string]time.Time{}}
 }
 
@@ -104,7 +104,7 @@ func (o *comboOracle) document(s *comboSite, r *comboResource, variant string) *
 	if doc := o.documents[key]; doc != nil {
 		return doc
 	}
-	doc := &comboDocument{documentKey: key, stamp: fmt.Sprintf("doc#%05d#", len(o.stamps))}
+	doc := &comboDocument{documentKey: key, stamp: fmt.Sprintf("doc#%05d#", len(o.documentsByStamp))}
 	var text []byte
 	for len(text) < max(r.size, 400) {
 		text = fmt.Appendf(text, "%s%0180d ", doc.stamp, len(text))
@@ -112,17 +112,17 @@ func (o *comboOracle) document(s *comboSite, r *comboResource, variant string) *
 	doc.body = fmt.Sprintf(`{"data": {"text": "%s", "variant": %-40q, "end": %q}}`, text, variant, doc.stamp)
 	doc.header = http.Header{"Cache-Control": {"max-age=3600"}, "Content-Type": {"text/plain"}, "Etag": {`"` + doc.stamp + `"`}, "Cache-Tag": {escapedPath(r.path)}}
 	setHeaders(doc.header, r.header, variant)
-	o.documents[key], o.stamps[doc.stamp] = doc, doc
+	o.documents[key], o.documentsByStamp[doc.stamp] = doc, doc
 	return doc
 }
 
 // documentsIn returns the documents whose stamps appear in text.
 func (o *comboOracle) documentsIn(text string) (docs []*comboDocument) {
-	stamps := slices.Compact(documentStamp.FindAllString(text, -1))
+	stamps := slices.Compact(documentStampPattern.FindAllString(text, -1))
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, stamp := range stamps {
-		if doc := o.stamps[stamp]; doc != nil && !slices.Contains(docs, doc) {
+		if doc := o.documentsByStamp[stamp]; doc != nil && !slices.Contains(docs, doc) {
 			docs = append(docs, doc)
 		}
 	}
@@ -149,7 +149,7 @@ func (o *comboOracle) visitOf(r *comboRequest) *comboVisit {
 	return o.visits[r.header.Get("User-Agent")]
 }
 
-func (o *comboOracle) report(f comboFinding) {
+func (o *comboOracle) addFinding(f comboFinding) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.findings = append(o.findings, f)
@@ -172,7 +172,7 @@ func (o *comboOracle) findOtherVisitorsData(v *comboVisit, text string) string {
 func (o *comboOracle) checkOriginRequest(s *comboSite, got *comboRequest) {
 	v, text := o.visitOf(got), fmt.Sprintln(got.method, got.target(), got.header, got.body)
 	if v == nil || v.site != s {
-		o.report(comboFinding{s, checkIsolation, "an origin request that no visitor of this site sent", fmt.Sprintf("%.2000q", text)})
+		o.addFinding(comboFinding{s, checkIsolation, "an origin request that no visitor of this site sent", fmt.Sprintf("%.2000q", text)})
 		return
 	}
 	problem := o.findOtherVisitorsData(v, text)
@@ -188,7 +188,7 @@ func (o *comboOracle) checkOriginRequest(s *comboSite, got *comboRequest) {
 		problem = "a changed body"
 	}
 	if problem != "" {
-		o.report(comboFinding{s, checkIsolation, "an origin request with " + problem, fmt.Sprintf("%s\norigin got: %.2000q", v.describe(), text)})
+		o.addFinding(comboFinding{s, checkIsolation, "an origin request with " + problem, fmt.Sprintf("%s\norigin got: %.2000q", v.describe(), text)})
 	}
 }
 
@@ -196,7 +196,7 @@ func (o *comboOracle) checkResponse(v *comboVisit, got *comboResponse) {
 	head := fmt.Sprintf("%d %v\n1xx: %v, trailers: %v", got.StatusCode, got.Header, got.interimHeaders, got.Trailer)
 	check := func(name, problem string) {
 		if problem != "" {
-			o.report(comboFinding{v.site, name, v.path + ": " + problem, fmt.Sprintf("%s\nresponse: %s\n%d bytes: %.80q", v.describe(), head, len(got.body), got.body)})
+			o.addFinding(comboFinding{v.site, name, v.path + ": " + problem, fmt.Sprintf("%s\nresponse: %s\n%d bytes: %.80q", v.describe(), head, len(got.body), got.body)})
 		}
 	}
 	text := head + got.body
@@ -326,7 +326,7 @@ var sliceBoundaryRanges = map[string]func(string) string{
 }
 
 func addSliceBoundaryRange(d dice, v *comboVisit) {
-	if d.percent(70) {
+	if d.withPercentChance(70) {
 		v.header.Set("Range", oneOf(d, slices.Sorted(maps.Keys(sliceBoundaryRanges))...))
 	}
 }
@@ -353,7 +353,7 @@ func (o *comboOracle) checkResourceRequest(got *comboRequest, r *comboResource) 
 	switch v := o.visitOf(got); {
 	case v == nil || v.resource != r:
 	case !v.authorised():
-		o.report(comboFinding{v.site, checkAccess, v.path + ": reached the origin without credentials", v.describe()})
+		o.addFinding(comboFinding{v.site, checkAccess, v.path + ": reached the origin without credentials", v.describe()})
 	case !v.lacksCookies(got) || v.sentCookieless.Swap(true):
 		v.originRequestCount.Add(1)
 	case v.site.hasFeature("key.only"):
@@ -375,7 +375,7 @@ func (o *comboOracle) checkCookielessFetch(v *comboVisit, got *comboRequest) {
 	o.lastCookielessFetch[key] = time.Now()
 	o.mu.Unlock()
 	if o.coverage.get("fetch as a guest").Add(1); time.Since(last) < time.Minute-waitTimeout { // the earlier fetch may have arrived late
-		o.report(comboFinding{v.site, checkExactlyOnce, v.path + ": fetched as a guest twice in a minute", v.describe()})
+		o.addFinding(comboFinding{v.site, checkExactlyOnce, v.path + ": fetched as a guest twice in a minute", v.describe()})
 	}
 }
 
@@ -384,7 +384,7 @@ func (o *comboOracle) finish() []comboFinding {
 	for _, v := range o.unstorableVisits {
 		o.coverage.get(checkExactlyOnce).Add(1)
 		if n := v.originRequestCount.Load(); n != 1 {
-			o.report(comboFinding{v.site, checkExactlyOnce, fmt.Sprintf("%s: reached the origin %d times", v.path, n), v.describe()})
+			o.addFinding(comboFinding{v.site, checkExactlyOnce, fmt.Sprintf("%s: reached the origin %d times", v.path, n), v.describe()})
 		}
 	}
 	o.mu.Lock()

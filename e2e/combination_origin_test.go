@@ -22,8 +22,8 @@ import (
 
 // These two pages may be served in place of a missing resource.
 var (
-	startPage    = &comboResource{path: "/start.html", public: true}
-	fallbackPage = &comboResource{path: "/fallback", public: true}
+	startPage    = &comboResource{path: "/start.html", skipsAccessCheck: true}
+	fallbackPage = &comboResource{path: "/fallback", skipsAccessCheck: true}
 )
 
 // originDelay gives concurrent requests time to collapse into one fetch. Only coverage depends on it.
@@ -62,7 +62,7 @@ func (s *comboSite) startServer(d dice, serve func(http.ResponseWriter, *http.Re
 		delete(settings, "protocol")
 		server.TLS = &tls.Config{NextProtos: []string{"h2", "http/1.1"}}
 	}
-	if d.percent(25) || versions == versionByALPN {
+	if d.withPercentChance(25) || versions == versionByALPN {
 		server.StartTLS()
 		settings["insecure"] = true
 	} else {
@@ -76,7 +76,7 @@ func (s *comboSite) originResources() []*comboResource {
 	return append(slices.Clip(s.resources), startPage)
 }
 
-func (s *comboSite) find(path string) *comboResource {
+func (s *comboSite) resourceAt(path string) *comboResource {
 	name := s.normalisePath(path)
 	for _, r := range s.originResources() {
 		if s.normalisePath(s.originFolder+r.path) == name {
@@ -95,7 +95,7 @@ func (s *comboSite) serveResource(w http.ResponseWriter, r *http.Request, got *c
 		serveLogin(w, r, got)
 		return
 	}
-	resource := s.find(got.path)
+	resource := s.resourceAt(got.path)
 	if resource == nil {
 		http.NotFound(w, r)
 		return

@@ -6,7 +6,7 @@ package e2e
 import "net/http"
 
 func addPreviews(d dice, s *comboSite) {
-	s.host.add(`names: ["*.%s.test"], previews: true, cache: {key: {host: %t}}`, s.name, d.percent(25))
+	s.host.add(`names: ["*.%s.test"], previews: true, cache: {key: {host: %t}}`, s.name, d.withPercentChance(25))
 }
 
 // publishOtherVersions publishes production and another preview, and puts their pages into the caches.

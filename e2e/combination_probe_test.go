@@ -27,7 +27,7 @@ func (r *comboRound) addFixedConfigSites() {
 		s := newComboSite(r, topic.name, topic.backend)
 		d := newDice(r.seed, s.name)
 		for _, f := range comboFeatures {
-			if slices.Contains(fixedConfigBaseFeatures, f.name) && f.on&s.backend != 0 && d.percent(f.percent) {
+			if slices.Contains(fixedConfigBaseFeatures, f.name) && f.on&s.backend != 0 && d.withPercentChance(f.percent) {
 				f.apply(d, s)
 			}
 		}
@@ -41,68 +41,68 @@ func (r *comboRound) addFixedConfigSites() {
 
 // comboProbe describes one request. Its methods return a changed copy.
 type comboProbe struct {
-	visitor int
-	edits   []func(*comboVisit)
+	visitorIndex int
+	requestEdits []func(*comboVisit)
 }
 
 // The visitors, in the order of newComboVisitors. Each sends the credentials that it has.
 var (
-	memberA, memberB             = comboProbe{visitor: 0}, comboProbe{visitor: 1}
-	guestC                       = comboProbe{visitor: 2}
-	visitorWithoutPassword       = comboProbe{visitor: 4}
-	visitorWithoutSignature      = comboProbe{visitor: 5}
-	visitorWithoutLogin          = comboProbe{visitor: 6}
-	visitorWithoutAllowedAddress = comboProbe{visitor: 7}
-	trustedProxy                 = comboProbe{visitor: 8}
+	memberA, memberB             = comboProbe{visitorIndex: 0}, comboProbe{visitorIndex: 1}
+	guestC                       = comboProbe{visitorIndex: 2}
+	visitorWithoutPassword       = comboProbe{visitorIndex: 4}
+	visitorWithoutSignature      = comboProbe{visitorIndex: 5}
+	visitorWithoutLogin          = comboProbe{visitorIndex: 6}
+	visitorWithoutAllowedAddress = comboProbe{visitorIndex: 7}
+	trustedProxy                 = comboProbe{visitorIndex: 8}
 
 	sessionA, sessionB = memberA.with("Cookie", "session=$"), memberB.with("Cookie", "session=$")
 )
 
-func (p comboProbe) edit(f func(*comboVisit)) comboProbe {
-	p.edits = append(slices.Clip(p.edits), f)
+func (p comboProbe) withEdit(f func(*comboVisit)) comboProbe {
+	p.requestEdits = append(slices.Clip(p.requestEdits), f)
 	return p
 }
 
 // with adds a header line for each value, in which $ is the visitor's marker.
 func (p comboProbe) with(name string, values ...string) comboProbe {
-	return p.edit(func(v *comboVisit) {
+	return p.withEdit(func(v *comboVisit) {
 		for _, value := range values {
 			v.header.Add(name, strings.ReplaceAll(value, "$", v.visitor.marker))
 		}
 	})
 }
 
-func (p comboProbe) query(text string) comboProbe {
-	return p.edit(func(v *comboVisit) { v.addQuery(strings.ReplaceAll(text, "$", v.visitor.marker)) })
+func (p comboProbe) withQuery(text string) comboProbe {
+	return p.withEdit(func(v *comboVisit) { v.addQuery(strings.ReplaceAll(text, "$", v.visitor.marker)) })
 }
 
-func (p comboProbe) method(name, body string) comboProbe {
-	return p.edit(func(v *comboVisit) { v.method, v.body = name, body })
+func (p comboProbe) withMethod(name, body string) comboProbe {
+	return p.withEdit(func(v *comboVisit) { v.method, v.body = name, body })
 }
 
-func (p comboProbe) path(path string) comboProbe {
-	return p.edit(func(v *comboVisit) { v.path = path })
+func (p comboProbe) withPath(path string) comboProbe {
+	return p.withEdit(func(v *comboVisit) { v.path = path })
 }
 
-func (p comboProbe) host(name string) comboProbe {
-	return p.edit(func(v *comboVisit) { v.host = name })
+func (p comboProbe) withHost(name string) comboProbe {
+	return p.withEdit(func(v *comboVisit) { v.host = name })
 }
 
 func (p comboProbe) withProtocol(protocol string) comboProbe {
-	return p.edit(func(v *comboVisit) { v.client = v.clientOf(v.visitor, protocol) })
+	return p.withEdit(func(v *comboVisit) { v.client = v.clientOf(v.visitor, protocol) })
 }
 
 // mayFail allows the request to be refused, or to get a 404.
-func (p comboProbe) mayFail() comboProbe { return p.edit(func(v *comboVisit) { v.mayFail = true }) }
+func (p comboProbe) mayFail() comboProbe { return p.withEdit(func(v *comboVisit) { v.mayFail = true }) }
 
 func (p comboProbe) expectRefusal() comboProbe {
-	return p.edit(func(v *comboVisit) { v.mustBeRefused = true })
+	return p.withEdit(func(v *comboVisit) { v.mustBeRefused = true })
 }
 
 // probesForHeaderValues returns one probe for each value of a header, alternating between two visitors.
 func probesForHeaderValues(name string, values ...string) (all []comboProbe) {
 	for i, value := range values {
-		all = append(all, comboProbe{visitor: i % 2}.with(name, strings.Split(value, "\n")...))
+		all = append(all, comboProbe{visitorIndex: i % 2}.with(name, strings.Split(value, "\n")...))
 	}
 	return all
 }
@@ -110,7 +110,7 @@ func probesForHeaderValues(name string, values ...string) (all []comboProbe) {
 // probesForQueries is like probesForHeaderValues, but for queries.
 func probesForQueries(queries ...string) (all []comboProbe) {
 	for i, query := range queries {
-		all = append(all, comboProbe{visitor: i % 2}.query(query))
+		all = append(all, comboProbe{visitorIndex: i % 2}.withQuery(query))
 	}
 	return all
 }
@@ -139,7 +139,7 @@ func (r *comboRound) probe() {
 			}
 		})
 	}
-	if len(r.nodes) == 1 && r.settings[0]["store"] != nil { // the next process reads the responses from disk
+	if len(r.nodes) == 1 && r.nodeSettings[0]["store"] != nil { // the next process reads the responses from disk
 		noError(r.t, r.restart(newDice(r.seed)))
 		runScenarios(scenarios, func(s *comboScenario) { s.sendBackwards(s.resource.probes) })
 	}
@@ -177,10 +177,10 @@ func (r *comboRound) probeScenarios() (all []*comboScenario) {
 		for _, resource := range site.resources {
 			d := newDice(r.seed, "probes", site.name, resource.path)
 			s := &comboScenario{site: site, resource: resource, url: escapedPath(resource.path), number: firstNumber + len(all), dice: d,
-				useHTTPS: d.percent(50), nodeIndex: d.IntN(len(r.nodes))}
+				useHTTPS: d.withPercentChance(50), nodeIndex: d.IntN(len(r.nodes))}
 			if slices.Contains(r.sites, site) {
 				s.url += "?probe"
-				resource.script = probeAnyResource
+				resource.beforeProbes = probeAnyResource
 			}
 			all = append(all, s)
 		}
@@ -201,8 +201,8 @@ func probeAnyResource(s *comboScenario) {
 // order, backwards, and while the first is in flight. Scheme and query give each way its own cache key.
 func (s *comboScenario) runProbes() {
 	probes, url, node := s.resource.probes, s.url, s.nodeIndex
-	if s.resource.script != nil {
-		s.resource.script(s)
+	if s.resource.beforeProbes != nil {
+		s.resource.beforeProbes(s)
 	}
 	if probes == nil {
 		return
@@ -224,12 +224,12 @@ func (s *comboScenario) clientOf(visitor *comboVisitor, protocol string) *client
 }
 
 func (s *comboScenario) newProbe(p comboProbe) *comboVisit {
-	visitor, protocol := s.site.round.oracle.visitors[p.visitor], "h1"
+	visitor, protocol := s.site.round.oracle.visitors[p.visitorIndex], "h1"
 	if s.useHTTPS {
 		protocol = oneOf(s.dice, "h1s", "h2", "h3")
 	}
 	v := s.plainVisit(visitor, s.clientOf(visitor, protocol))
-	for _, edit := range p.edits {
+	for _, edit := range p.requestEdits {
 		edit(v)
 	}
 	if s.resource.prepareRequest != nil {
@@ -283,7 +283,7 @@ func (s *comboScenario) sendWhileLeaderInFlight(leader comboProbe, meanwhile fun
 func (s *comboScenario) await(problem string, step func() bool) bool {
 	for end := time.Now().Add(waitTimeout); !step(); <-time.After(collapseWindow) {
 		if time.Now().After(end) {
-			s.site.round.oracle.report(comboFinding{s.site, checkValidRequestsSucceed, s.url + ": " + problem, ""})
+			s.site.round.oracle.addFinding(comboFinding{s.site, checkValidRequestsSucceed, s.url + ": " + problem, ""})
 			return false
 		}
 	}

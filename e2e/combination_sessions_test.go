@@ -93,14 +93,14 @@ func addTunnel(d dice, s *comboSite) {
 	if s.origin["protocol"] == "h2" || s.hasFeature("fallback") { // that server may not speak HTTP/1.1
 		return
 	}
-	s.configurePath(d.percent(50), "/tunnel", `upgrade: [document]`)
+	s.configurePath(d.withPercentChance(50), "/tunnel", `upgrade: [document]`)
 	s.serve(comboResource{
 		path: "/tunnel", header: []string{"Cache-Control", "private"}, reads: readsHeader("X-Visitor"), requireExactVariant: true, unstorable: true,
 		respond:        sendThroughTunnel,
 		prepareRequest: func(d dice, v *comboVisit) { v.offerTunnel(d) },
 	})
 	check, settings := s.chooseAccessCheck(d, allRights)
-	s.configurePath(d.percent(50), "/console", `upgrade: [document]`)
+	s.configurePath(d.withPercentChance(50), "/console", `upgrade: [document]`)
 	s.host.add(`rules: [{when: {path: [/console], headers: [Upgrade]}, %s}]`, settings)
 	s.serve(comboResource{path: "/console", reads: readsHeader("Upgrade"), variantRights: check.requiredRights, respond: sendThroughTunnel,
 		prepareRequest: func(d dice, v *comboVisit) {

@@ -116,16 +116,16 @@ func (s *comboSite) addApplication(example string) {
 	} {
 		page := undeclaredPersonalPage(folder+path, header)
 		page.looksStatic = page.looksStatic && example != "package-mirror" // that example revalidates every request, without cookies
-		page.script = sendInOrder(a, guestC.with(outageHeader, "503"), b, guestC)
+		page.beforeProbes = sendInOrder(a, guestC.with(outageHeader, "503"), b, guestC)
 		s.serve(page)
 	}
 	for i, header := range [][]string{{"Cache-Control", "private"}, {"Cache-Control", "no-store"}, {"Set-Cookie", "session=$variant"}} {
-		s.serve(comboResource{path: fmt.Sprint(folder, "/marked/", i), header: header, reads: readsHeader("X-Visitor"), script: sendInOrder(sessionA, guestC)})
+		s.serve(comboResource{path: fmt.Sprint(folder, "/marked/", i), header: header, reads: readsHeader("X-Visitor"), beforeProbes: sendInOrder(sessionA, guestC)})
 	}
 	plugin := undeclaredPersonalPage(folder+"/plugin", bothValidatorHeaders) // with a cookie that the example does not name
-	plugin.looksStatic, plugin.script = false, sendInOrder(sessionA, guestC)
+	plugin.looksStatic, plugin.beforeProbes = false, sendInOrder(sessionA, guestC)
 	s.serve(plugin)
 	draft := undeclaredPersonalPage(folder+"/draft", etagOnlyHeaders)
-	draft.shouldFail, draft.failStatus, draft.failHeader, draft.script = lacksSession, http.StatusNotFound, []string{}, sendInOrder(guestC, a)
+	draft.shouldFail, draft.failStatus, draft.failHeader, draft.beforeProbes = lacksSession, http.StatusNotFound, []string{}, sendInOrder(guestC, a)
 	s.serve(draft)
 }

@@ -24,7 +24,7 @@ func newDice(seed uint64, purpose ...any) dice {
 	return dice{rand.New(rand.NewPCG(seed, uint64(crc32.ChecksumIEEE(fmt.Appendln(nil, purpose...)))))}
 }
 
-func (d dice) percent(p int) bool { return d.IntN(100) < p }
+func (d dice) withPercentChance(p int) bool { return d.IntN(100) < p }
 
 func oneOf[T any](d dice, choices ...T) T { return choices[d.IntN(len(choices))] }
 
@@ -114,9 +114,9 @@ type comboResource struct {
 	header  []string // response headers: name, value, ...; the default TTL is an hour
 	status  int      // response status, if it is not a success
 
-	requiredRights rights // in addition to the site's
-	variantRights  rights // also needed if reads returns a variant
-	public         bool   // exempt from the site's check
+	requiredRights   rights // in addition to the site's
+	variantRights    rights // also needed if reads returns a variant
+	skipsAccessCheck bool   // exempt from the site's check
 
 	// reads returns the part of a request that the response depends on: its variant.
 	reads func(*comboRequest) string
@@ -136,8 +136,8 @@ type comboResource struct {
 	respond func(http.ResponseWriter, *http.Request, *comboDocument)
 
 	// probes are sent in several orders. script, if set, runs before them.
-	probes []comboProbe
-	script func(*comboScenario)
+	probes       []comboProbe
+	beforeProbes func(*comboScenario)
 
 	unstorable  bool // each request must reach the origin exactly once (check 4)
 	looksStatic bool // looks like a static file, so edge may refetch it without cookies
@@ -204,7 +204,7 @@ func (s *comboSite) configurePath(byRule bool, pattern, settings string) {
 
 // requiredRights returns the credentials that a visitor needs to read a resource.
 func (s *comboSite) requiredRights(r *comboResource) rights {
-	if r.public {
+	if r.skipsAccessCheck {
 		return 0
 	}
 	return s.hostRights | r.requiredRights
@@ -226,7 +226,7 @@ func generateSite(round *comboRound, number int) *comboSite {
 	backends := []backend{onApplication, onDirectory, onApplication, onPublished, onApplication, onBucket, onApplication, onApplication}
 	s := newComboSite(round, fmt.Sprintf("site%02d", number), backends[number%len(backends)])
 	for _, f := range comboFeatures {
-		if d := newDice(round.seed, s.name, f.name); f.on&s.backend != 0 && d.percent(f.percent) {
+		if d := newDice(round.seed, s.name, f.name); f.on&s.backend != 0 && d.withPercentChance(f.percent) {
 			s.recordFeature(f.name)
 			f.apply(d, s)
 		}

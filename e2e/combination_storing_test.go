@@ -78,7 +78,7 @@ func probeDeclaredPersonalPages(d dice, s *comboSite) {
 		page := personalPage(fmt.Sprint("/marked/", i), header...)
 		a := memberA
 		if s.name == "forced" && header[0] == "Set-Cookie" {
-			a = a.edit(func(v *comboVisit) { v.mustBePrivate = true })
+			a = a.withEdit(func(v *comboVisit) { v.mustBePrivate = true })
 		}
 		s.probe(page, a, memberB)
 	}
@@ -91,10 +91,10 @@ func probeDeclaredPersonalPages(d dice, s *comboSite) {
 		sessionA, guestC, sessionB)
 	s.probe(comboResource{path: "/token", reads: readsHeader("Authorization")},
 		memberA.with("Authorization", "Bearer $"), guestC, memberB.with("Authorization", basicCredentials("other", "other")))
-	s.serve(comboResource{path: "/discreet", reads: readsHeader("X-Visitor"), script: sendInOrder(memberA.with("Cache-Control", "no-store"), memberB)})
-	s.configurePath(d.percent(50), "/api/*", `cache: {bypass: true}`)
+	s.serve(comboResource{path: "/discreet", reads: readsHeader("X-Visitor"), beforeProbes: sendInOrder(memberA.with("Cache-Control", "no-store"), memberB)})
+	s.configurePath(d.withPercentChance(50), "/api/*", `cache: {bypass: true}`)
 	s.probe(personalPage("/api/me"), memberA, memberB)
-	s.configurePath(d.percent(50), "/stripped", `cache: {strip_set_cookie: true}`)
+	s.configurePath(d.withPercentChance(50), "/stripped", `cache: {strip_set_cookie: true}`)
 	s.probe(comboResource{path: "/stripped", respond: func(w http.ResponseWriter, r *http.Request, doc *comboDocument) {
 		w.Header().Set("Set-Cookie", "session="+r.Header.Get("X-Visitor"))
 		sendDocument(w, r, doc)
@@ -119,9 +119,9 @@ func probeUndeclaredPersonalPages(_ dice, s *comboSite) {
 	download.shouldFail, download.failStatus, download.failHeader, download.unstorable = lacksSession, http.StatusUnauthorized, []string{}, true
 	s.probe(download, sessionA, guestC, sessionB)
 	download.path, download.size, download.unstorable = "/video", 1_100_000, false
-	download.script = sendInOrder(sessionA.with("Range", "bytes=-300"), guestC.with("Range", "bytes=-300"))
+	download.beforeProbes = sendInOrder(sessionA.with("Range", "bytes=-300"), guestC.with("Range", "bytes=-300"))
 	nameless := undeclaredPersonalPage("/nameless", bothValidatorHeaders)
-	nameless.script = sendInOrder(memberA.with("Cookie", "$"), guestC)
+	nameless.beforeProbes = sendInOrder(memberA.with("Cookie", "$"), guestC)
 	s.serve(download, nameless)
 
 	// Without cookies these may be stored, but only to be revalidated.
@@ -154,7 +154,7 @@ var expiredHeaders = [][]string{
 func probeExpiry(_ dice, s *comboSite) {
 	for i, header := range expiredHeaders {
 		s.serve(comboResource{path: fmt.Sprint("/expired/", i), header: header, reads: readsHeader("X-Visitor"),
-			script: sendInOrder(memberA, memberB.with("Cache-Control", "max-stale"))})
+			beforeProbes: sendInOrder(memberA, memberB.with("Cache-Control", "max-stale"))})
 	}
 }
 
@@ -163,22 +163,22 @@ func probeOutages(d dice, s *comboSite) {
 	s.origin.add(`retries: {max: 0}`)
 	outage := []comboProbe{memberB.with(outageHeader, "503"), guestC.with(outageHeader, "no response")}
 	for i, header := range expiredHeaders {
-		s.serve(comboResource{path: fmt.Sprint("/expired/", i), header: header, reads: readsHeader("X-Visitor"), script: sendInOrder(memberA, outage[0], outage[1])})
+		s.serve(comboResource{path: fmt.Sprint("/expired/", i), header: header, reads: readsHeader("X-Visitor"), beforeProbes: sendInOrder(memberA, outage[0], outage[1])})
 	}
 	for i, header := range [][]string{etagOnlyHeaders, lastModifiedOnlyHeaders, {"Cache-Control", "max-age=0, stale-if-error=600"}} {
 		page := undeclaredPersonalPage(fmt.Sprint("/account/", i), header)
-		page.script = sendInOrder(sessionA, outage[0], outage[1])
+		page.beforeProbes = sendInOrder(sessionA, outage[0], outage[1])
 		s.serve(page)
 	}
 	stale := []string{"Cache-Control", "max-age=60", "Age", "61"}
-	s.serve(comboResource{path: "/news", header: stale, script: func(s *comboScenario) {
+	s.serve(comboResource{path: "/news", header: stale, beforeProbes: func(s *comboScenario) {
 		for _, protocol := range comboProtocols {
 			s.send(memberA.withProtocol(protocol), outage[0].withProtocol(protocol))
 		}
 	}})
 	// The members' version is private, so only the guests' version may be served during the outage.
 	s.serve(comboResource{path: "/home", header: stale, reads: readsSession, respond: sendWithMemberHeaders("Cache-Control", "private, max-age=60"),
-		script: sendInOrder(guestC, sessionA, outage[0])})
+		beforeProbes: sendInOrder(guestC, sessionA, outage[0])})
 }
 
 // probeStaticFiles requests files that lack Cache-Control, and sends cookies with every request.
@@ -193,7 +193,7 @@ func probeStaticFiles(_ dice, s *comboSite) {
 			fetched.CompareAndSwap(false, r.Header.Get("Cookie") == "")
 			sendDocument(w, r, doc)
 		}
-		file.script = func(s *comboScenario) {
+		file.beforeProbes = func(s *comboScenario) {
 			s.send(sessionA.with("X-Token", "$"), sessionA.with("X-Token", "$"), sessionA.with("X-Token", "$"))
 			if s.await("not fetched as a guest after three requests", fetched.Load) {
 				s.await("not a hit after it was fetched as a guest", func() bool { return s.send(sessionB).isHit() })
@@ -203,11 +203,11 @@ func probeStaticFiles(_ dice, s *comboSite) {
 	}
 	download := undeclaredPersonalPage("/download", bothValidatorHeaders)
 	download.shouldFail, download.failStatus, download.failHeader, download.unstorable = lacksSession, http.StatusUnauthorized, []string{}, true
-	download.script = sendInOrder(slices.Repeat([]comboProbe{sessionA, sessionB}, 5)...)
+	download.beforeProbes = sendInOrder(slices.Repeat([]comboProbe{sessionA, sessionB}, 5)...)
 
 	// Check 4 allows no guest fetch for these.
 	var used atomic.Bool
-	link := comboResource{path: "/one-time", header: bothValidatorHeaders, status: http.StatusGone, unstorable: true, script: sendInOrder(sessionA, sessionA, sessionA),
+	link := comboResource{path: "/one-time", header: bothValidatorHeaders, status: http.StatusGone, unstorable: true, beforeProbes: sendInOrder(sessionA, sessionA, sessionA),
 		respond: func(w http.ResponseWriter, r *http.Request, doc *comboDocument) {
 			if used.Swap(true) {
 				w.WriteHeader(http.StatusGone)
@@ -218,7 +218,7 @@ func probeStaticFiles(_ dice, s *comboSite) {
 	s.serve(download, link)
 	for i, header := range [][]string{etagOnlyHeaders, {"Cache-Control", "private", "Last-Modified", pastHTTPDate}, append([]string{"Set-Cookie", "a=b"}, bothValidatorHeaders...)} {
 		page := personalPage(fmt.Sprint("/page/", i), header...)
-		page.script = func(s *comboScenario) {
+		page.beforeProbes = func(s *comboScenario) {
 			s.send(sessionA, sessionB, sessionA, sessionB)
 			<-time.After(collapseWindow)
 		}
@@ -246,10 +246,10 @@ func probeFreshnessRules(d dice, s *comboSite) {
 		{`lifetime: 1h, ignore: [no-cache, no-store, private, vary]`, []string{"Set-Cookie", "session=$variant"}, 0},
 	} {
 		path := fmt.Sprint("/rule/", i)
-		s.configurePath(d.percent(50), path, `cache: {freshness: [{`+c.rule+`}]}`)
-		s.serve(comboResource{path: path, header: c.header, status: c.status, reads: readsHeader("X-Visitor"), script: sendInOrder(memberA, memberB, sessionA, guestC)})
+		s.configurePath(d.withPercentChance(50), path, `cache: {freshness: [{`+c.rule+`}]}`)
+		s.serve(comboResource{path: path, header: c.header, status: c.status, reads: readsHeader("X-Visitor"), beforeProbes: sendInOrder(memberA, memberB, sessionA, guestC)})
 	}
-	s.configurePath(d.percent(50), "/untargeted", `cache: {targets: []}`)
+	s.configurePath(d.withPercentChance(50), "/untargeted", `cache: {targets: []}`)
 	s.probe(personalPage("/untargeted", "Cache-Control", "private", "CDN-Cache-Control", "max-age=3600"), memberA, memberB)
 }
 
@@ -266,14 +266,14 @@ func probeStoredResponseUpdates(_ dice, s *comboSite) {
 		{"X-Logged-In", "$variant", "Cache-Control", fresh},
 	} {
 		s.probe(comboResource{path: fmt.Sprint("/renewed/", i), header: []string{"Cache-Control", "no-cache"}, respond: sendWith304(update...)}, memberA, memberB, guestC)
-		s.serve(comboResource{path: fmt.Sprint("/head/", i), respond: sendWith304(update...), script: sendInOrder(memberA, asForwardedHEAD(memberB), guestC)})
+		s.serve(comboResource{path: fmt.Sprint("/head/", i), respond: sendWith304(update...), beforeProbes: sendInOrder(memberA, asForwardedHEAD(memberB), guestC)})
 	}
-	s.serve(comboResource{path: "/head/token", respond: sendWith304("X-Name", "$variant"), script: sendInOrder(guestC, memberA.method("HEAD", "").with("Authorization", "Bearer $"), guestC)},
+	s.serve(comboResource{path: "/head/token", respond: sendWith304("X-Name", "$variant"), beforeProbes: sendInOrder(guestC, memberA.withMethod("HEAD", "").with("Authorization", "Bearer $"), guestC)},
 		comboResource{path: "/renewed/unmarked", header: etagOnlyHeaders, respond: sendWith304("X-Name", "$variant", "Last-Modified", pastHTTPDate), looksStatic: true,
-			script: sendInOrder(guestC, sessionA, guestC)})
+			beforeProbes: sendInOrder(guestC, sessionA, guestC)})
 
 	// This origin responds with 304 to any If-None-Match, but with the correct ETag.
-	s.serve(comboResource{path: "/careless", header: []string{"Cache-Control", "no-cache"}, reads: readsHeader("X-Visitor"), script: sendInOrder(memberA, memberB),
+	s.serve(comboResource{path: "/careless", header: []string{"Cache-Control", "no-cache"}, reads: readsHeader("X-Visitor"), beforeProbes: sendInOrder(memberA, memberB),
 		respond: func(w http.ResponseWriter, r *http.Request, doc *comboDocument) {
 			if r.Header.Get("If-None-Match") != "" {
 				w.WriteHeader(http.StatusNotModified)
@@ -282,7 +282,7 @@ func probeStoredResponseUpdates(_ dice, s *comboSite) {
 			}
 		}})
 
-	post := memberA.method("POST", "a")
+	post := memberA.withMethod("POST", "a")
 	for i, c := range []struct {
 		write  comboProbe
 		header []string
@@ -295,15 +295,15 @@ func probeStoredResponseUpdates(_ dice, s *comboSite) {
 		{post, []string{"Vary", "X-Visitor"}},
 		{post, bothValidatorHeaders},
 		{post.with("Authorization", "Bearer $"), nil},
-		{memberA.method("PUT", "a"), nil},
-		{memberA.method("DELETE", ""), nil},
-		{memberA.method("OPTIONS", ""), nil},
+		{memberA.withMethod("PUT", "a"), nil},
+		{memberA.withMethod("DELETE", ""), nil},
+		{memberA.withMethod("OPTIONS", ""), nil},
 	} {
 		path := fmt.Sprint("/form/", i)
-		s.serve(comboResource{path: path, header: append([]string{"Content-Location", path}, c.header...), reads: readsHeader("X-Visitor"), script: sendInOrder(c.write, memberB)})
+		s.serve(comboResource{path: path, header: append([]string{"Content-Location", path}, c.header...), reads: readsHeader("X-Visitor"), beforeProbes: sendInOrder(c.write, memberB)})
 	}
 	s.serve(comboResource{path: "/read", reads: func(r *comboRequest) string { return r.method }, requireExactVariant: true,
-		script: sendInOrder(memberA, memberB.method("POST", ""), memberA, memberB.method("OPTIONS", ""))})
+		beforeProbes: sendInOrder(memberA, memberB.withMethod("POST", ""), memberA, memberB.withMethod("OPTIONS", ""))})
 }
 
 // addPagesThatFailForGuests adds pages that fail for guests. Neither the error nor the response that
@@ -319,21 +319,21 @@ func (s *comboSite) addPagesThatFailForGuests(status int, more ...[]string) {
 		[]string{"Cache-Control", fresh, "Vary", "Cookie"},
 	) {
 		page := comboResource{path: fmt.Sprintf("/members/%d/%d", status, i), header: []string{"Cache-Control", "private"}, reads: readsSession,
-			shouldFail: lacksSession, failStatus: status, failHeader: header, script: sendInOrder(guestC, sessionA)}
+			shouldFail: lacksSession, failStatus: status, failHeader: header, beforeProbes: sendInOrder(guestC, sessionA)}
 		s.serve(page)
 	}
 }
 
 func probeFallbackResponses(d dice, s *comboSite, status string) {
 	other := s.startServer(d, func(w http.ResponseWriter, r *http.Request, got *comboRequest) {
-		if newDice(s.round.seed, got.path).percent(50) {
+		if newDice(s.round.seed, got.path).withPercentChance(50) {
 			w.Header().Set("CDN-Cache-Control", "max-age=3600")
 		}
 		s.serveFallback(w, r, got)
 	})
 	s.host.add(`fallback: {statuses: [403, 404, 500], origins: [%s]%s}`, s.addOrigin("other", other), status)
 	s.addPagesThatFailForGuests(http.StatusForbidden, []string{}, []string{"Cache-Control", "no-cache"})
-	s.serve(comboResource{path: "/fragile", shouldFail: lacksSession, failStatus: http.StatusInternalServerError, failHeader: []string{}, script: sendInOrder(guestC, sessionA)})
+	s.serve(comboResource{path: "/fragile", shouldFail: lacksSession, failStatus: http.StatusInternalServerError, failHeader: []string{}, beforeProbes: sendInOrder(guestC, sessionA)})
 }
 
 func probeTrySetting(_ dice, s *comboSite) {

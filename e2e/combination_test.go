@@ -95,7 +95,7 @@ type comboRound struct {
 	nodes            []*clusterNode
 	cacheSharing     bool
 
-	settings        []yamlBlock  // of each node, without the sites
+	nodeSettings    []yamlBlock  // of each node, without the sites
 	reloadMu        sync.Mutex   // guards the settings of the sites
 	restartMu       sync.RWMutex // a restart would cancel long admin requests
 	adminRateTicker *time.Ticker // keeps admin requests below the token's rate limit
@@ -145,7 +145,7 @@ func (r *comboRound) checkNodes() {
 		if !n.running() || metricSum(r.t, n.node, "edge_panics_total") > 0 {
 			r.t.Errorf("%s crashed or panicked", n.name)
 		}
-		for line := range strings.Lines(readText(r.t, filepath.Join(n.data, "access.log"))) {
+		for line := range strings.Lines(readText(r.t, filepath.Join(n.dataDir, "access.log"))) {
 			if strings.Contains(line, poison.Mark) {
 				r.t.Fatalf("%s logged overwritten memory: %s", n.name, line)
 			}
@@ -229,29 +229,29 @@ func (r *comboRound) scenarios() (all []*comboScenario) {
 
 func (s *comboScenario) run() error {
 	if s.pathMayFail {
-		if s.dice.percent(20) { // may cache the response
-			s.visit(1, func(r rights) bool { return r == allRights })
+		if s.dice.withPercentChance(20) { // may cache the response
+			s.sendConcurrently(1, func(r rights) bool { return r == allRights })
 		}
-		s.visit(1, func(r rights) bool { return !r.include(s.resource.requiredRights) })
+		s.sendConcurrently(1, func(r rights) bool { return !r.include(s.resource.requiredRights) })
 		return nil
 	}
 	anyone := func(rights) bool { return true }
-	s.visit(comboConcurrency, anyone)
+	s.sendConcurrently(comboConcurrency, anyone)
 	var operator errgroup.Group
 	switch d := newDice(s.dice.Uint64()); {
-	case d.percent(2):
+	case d.withPercentChance(2):
 		operator.Go(func() error { return s.reload(d) })
-	case d.percent(25) && !s.resource.unstorable:
+	case d.withPercentChance(25) && !s.resource.unstorable:
 		operator.Go(func() error { return s.purge(d, s.site.choosePurge(d)) })
 	}
-	s.visit(comboConcurrency, anyone)
+	s.sendConcurrently(comboConcurrency, anyone)
 	err := operator.Wait()
-	s.visit(comboConcurrency, anyone)
+	s.sendConcurrently(comboConcurrency, anyone)
 	return err
 }
 
 // visit sends concurrent requests from visitors whose rights satisfy fit, and checks the responses.
-func (s *comboScenario) visit(requests int, fit func(rights) bool) {
+func (s *comboScenario) sendConcurrently(requests int, fit func(rights) bool) {
 	visitors := slices.DeleteFunc(slices.Clone(s.site.round.oracle.visitors), func(v *comboVisitor) bool { return v.address == proxyAddress || !fit(v.rights) })
 	var all sync.WaitGroup
 	for range requests {

@@ -125,11 +125,11 @@ func (s *comboScenario) newVisit(visitor *comboVisitor) *comboVisit {
 	for i := range paddingHeaderCount {
 		v.header.Set(fmt.Sprint("X-Padding-", i), v.id)
 	}
-	if d.percent(50) {
+	if d.withPercentChance(50) {
 		cookie := oneOf(d, "session=$", "session=$", "theme=$", "theme=dark; session=$", "session=; session=$", "session=$; session=", "session =$")
 		v.header.Set("Cookie", strings.ReplaceAll(cookie, "$", visitor.marker))
 	}
-	if d.percent(10) {
+	if d.withPercentChance(10) {
 		v.addQuery("utm_source=" + visitor.marker)
 	}
 	if s.resource.prepareRequest != nil {
@@ -137,17 +137,17 @@ func (s *comboScenario) newVisit(visitor *comboVisitor) *comboVisit {
 	}
 	v.addAffinityCookie()
 	switch get := v.method == http.MethodGet; {
-	case get && d.percent(5):
+	case get && d.withPercentChance(5):
 		v.method = http.MethodHead
-	case get && !s.pathMayFail && d.percent(10):
+	case get && !s.pathMayFail && d.withPercentChance(10):
 		v.header.Set("Range", oneOf(d, slices.Sorted(maps.Keys(comboRanges))...))
-	case d.percent(50):
+	case d.withPercentChance(50):
 		v.header.Set("Accept-Encoding", oneOf(d, "gzip", "zstd", "gzip, br", "gzip, br, zstd"))
 	}
 	if v.dictionary != nil {
 		v.header.Add("Accept-Encoding", "dcz")
 	}
-	v.unsignedTarget, v.cancelsEarly = v.target(), !s.pathMayFail && d.percent(3)
+	v.unsignedTarget, v.cancelsEarly = v.target(), !s.pathMayFail && d.withPercentChance(3)
 	v.addCredentials(oneOf(d, "", "", visitor.marker))
 	return v
 }

@@ -72,12 +72,12 @@ func TestFirstRequestIsCompressed(t *testing.T) {
 		resp.Body.Close()
 	}
 	c := newClient(t, n, "h1")
-	n.shell(t, 0, "edge preload "+c.baseURL+"/preloaded")
+	n.runScript(t, 0, "edge preload "+c.baseURL+"/preloaded")
 	c.wantCompressed(t, "/preloaded", "-br", "hit", script)
 
 	requireProgram(t, "curl")
 	documented := readManual(t).take(t, "compression.md", "curl -sI")
-	wantAll(t, n.shell(t, 0, strings.ReplaceAll(documented, "https://www.example.com", c.baseURL)), "(?i)content-encoding: br")
+	wantAll(t, n.runScript(t, 0, strings.ReplaceAll(documented, "https://www.example.com", c.baseURL)), "(?i)content-encoding: br")
 }
 
 func TestCompressedCopySurvivesPublish(t *testing.T) {

@@ -66,12 +66,12 @@ func TestConfigFile(t *testing.T) {
 	}
 	target := scriptedResponseTarget("body", "x", "header", "Cache-Control:max-age=60")
 	a := get("www.example.test", target)
-	a.want(t, 200, miss)
+	a.want(t, 200, missPattern)
 	if a.Header.Get("X-Version") != "1" {
 		t.Errorf("X-Version %q", a.Header.Get("X-Version"))
 	}
-	get("www.example.test", target+"&utm_source=mail").want(t, 200, hit)
-	get("a.shop.example.test", target).want(t, 200, miss)
+	get("www.example.test", target+"&utm_source=mail").want(t, 200, hitPattern)
+	get("a.shop.example.test", target).want(t, 200, missPattern)
 	get("www.example.test", "/_origin/echo").want(t, 200, "edge; fwd=bypass")
 	get("elsewhere.test", target).want(t, 421, "")
 	moved := get("www.example.test", "/old/a%2Fb?c=d")
@@ -155,7 +155,7 @@ func TestReload(t *testing.T) {
 	// Reload by replacing the file with a rename, as editors do.
 	rewrite := func(old, changed string) {
 		t.Helper()
-		text := strings.Replace(n.expand(configText), old, changed, 1)
+		text := strings.Replace(n.expandPlaceholders(configText), old, changed, 1)
 		writeFile(t, file+".new", text)
 		if err := os.Rename(file+".new", file); err != nil {
 			t.Fatal(err)
@@ -170,7 +170,7 @@ func TestReload(t *testing.T) {
 	if got := version(); got != "2" {
 		t.Errorf("X-Version %q after a bad file", got)
 	}
-	if out, stderr, code := run(t, filepath.Join(binDir, "edge"), "reload", "--data", n.data); code == 0 || !strings.Contains(out+stderr, "nowhere") {
+	if out, stderr, code := run(t, filepath.Join(binDir, "edge"), "reload", "--data", n.dataDir); code == 0 || !strings.Contains(out+stderr, "nowhere") {
 		t.Errorf("edge reload of a bad file: exit code %d\n%s%s", code, out, stderr)
 	}
 
@@ -180,7 +180,7 @@ func TestReload(t *testing.T) {
 	reloads := n.status(t).Config.Reloads
 	n.signal(t, syscall.SIGHUP)
 	eventually(t, "SIGHUP reloads", func() bool { return n.status(t).Config.Reloads > reloads })
-	if out := edge(t, "reload", "--data", n.data); !strings.Contains(out, "is active") {
+	if out := edge(t, "reload", "--data", n.dataDir); !strings.Contains(out, "is active") {
 		t.Errorf("edge reload says %q", out)
 	}
 	for i, body := range bodies {
@@ -195,7 +195,7 @@ func TestReload(t *testing.T) {
 func (n *node) status(t *testing.T) admin.Status {
 	t.Helper()
 	var status admin.Status
-	out := edge(t, "status", "--json", "--data", n.data)
+	out := edge(t, "status", "--json", "--data", n.dataDir)
 	if err := json.Unmarshal([]byte(out), &status); err != nil {
 		t.Fatalf("%v in %s", err, out)
 	}

@@ -228,7 +228,7 @@ func (c *compose) get(address, path string) (int, string) {
 
 // api sends a request to a node's admin API, and decodes the response into result unless it is nil. It
 // returns the status, or 0 if the request fails.
-func (c *compose) api(method, node, path, body string, result any) int {
+func (c *compose) callAPI(method, node, path, body string, result any) int {
 	c.t.Helper()
 	req, err := http.NewRequest(method, "http://"+composeNodes[node]+":8081"+path, strings.NewReader(body))
 	if err != nil {
@@ -449,7 +449,7 @@ type receipt struct {
 func (c *compose) testPurge() {
 	c.warmCaches("/")
 	var r receipt
-	if status := c.api("POST", "iad", "/v1/purges?wait=all&timeout=10s", `{"urls": ["http://`+composeNodes["fra"]+`:8080/", "http://`+composeNodes["iad"]+`:8080/", "http://`+composeNodes["sin"]+`:8080/"]}`, &r); status != 200 {
+	if status := c.callAPI("POST", "iad", "/v1/purges?wait=all&timeout=10s", `{"urls": ["http://`+composeNodes["fra"]+`:8080/", "http://`+composeNodes["iad"]+`:8080/", "http://`+composeNodes["sin"]+`:8080/"]}`, &r); status != 200 {
 		c.t.Fatalf("the purge: %d %+v", status, r)
 	}
 	if len(r.Nodes) != 3 {
@@ -489,11 +489,11 @@ func (c *compose) testPartition() {
 	c.docker.run(c.t, "docker", "network", "disconnect", "edgee2e_cdn", id)
 	c.awaitFailover("fra", "sin")
 	var r receipt
-	if status := c.api("POST", "fra", "/v1/purges", `{"all": true}`, &r); status/100 != 2 {
+	if status := c.callAPI("POST", "fra", "/v1/purges", `{"all": true}`, &r); status/100 != 2 {
 		c.t.Fatalf("the purge: %d", status)
 	}
 	eventuallyWithin(c.t, 15*time.Second, "the receipt lists sin as unreachable", func() bool {
-		c.api("GET", "fra", "/v1/purges/"+r.ID, "", &r)
+		c.callAPI("GET", "fra", "/v1/purges/"+r.ID, "", &r)
 		for _, n := range r.Nodes {
 			if n.Node == "sin" {
 				return n.State == "unreachable"
@@ -510,7 +510,7 @@ func (c *compose) testPartition() {
 		c.t.Errorf("sin answers %d with what was purged while it was away: %s", status, cacheStatus)
 	}
 	eventually(c.t, "the receipt is complete", func() bool {
-		c.api("GET", "fra", "/v1/purges/"+r.ID, "", &r)
+		c.callAPI("GET", "fra", "/v1/purges/"+r.ID, "", &r)
 		for _, n := range r.Nodes {
 			if n.State != "applied" && n.State != "swept" {
 				return false

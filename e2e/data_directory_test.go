@@ -44,18 +44,18 @@ func TestDispensableFilesNeverStopANode(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			n, _ := startRestartable(t, singleNodeClusterConfig(t))
-			edge(t, "nodes", "out", "a", "--data", n.data)
+			edge(t, "nodes", "out", "a", "--data", n.dataDir)
 			n.fetch(t, "/page")
 			n.signal(t, syscall.SIGTERM)
 			n.wait(t)
 			for _, file := range []string{"warm", "invalidations", "admin.addr", "cluster/peers.json", "certs/ca/a.example.pem"} {
-				if path := filepath.Join(n.data, file); !exists(path) {
+				if path := filepath.Join(n.dataDir, file); !exists(path) {
 					noError(t, os.MkdirAll(filepath.Dir(path), 0o700))
 					writeFile(t, path, "")
 				}
 			}
 			var damaged []string
-			noError(t, fs.WalkDir(os.DirFS(n.data), ".", func(file string, entry fs.DirEntry, err error) error {
+			noError(t, fs.WalkDir(os.DirFS(n.dataDir), ".", func(file string, entry fs.DirEntry, err error) error {
 				if slices.Contains([]string{"cache", "purge", "publish"}, file) {
 					return fs.SkipDir
 				}
@@ -63,7 +63,7 @@ func TestDispensableFilesNeverStopANode(t *testing.T) {
 					return err
 				}
 				damaged = append(damaged, file)
-				return fault(filepath.Join(n.data, file))
+				return fault(filepath.Join(n.dataDir, file))
 			}))
 			wantAll(t, strings.Join(damaged, " "), "admin.token", "audit.log", "cluster/boot", "cluster/facts", "hostkeys.json", "tls/development-ca.key")
 			n.start(t)
@@ -81,21 +81,21 @@ func TestDispensableFilesNeverStopANode(t *testing.T) {
 func TestDataDirectoryOpenedToTheGroup(t *testing.T) {
 	t.Parallel()
 	n, _ := startRestartable(t, singleNodeClusterConfig(t))
-	token := readText(t, filepath.Join(n.data, "admin.token"))
+	token := readText(t, filepath.Join(n.dataDir, "admin.token"))
 	stored, _ := n.fetch(t, "/page")
 	n.signal(t, syscall.SIGTERM)
 	n.wait(t)
-	mustRun(t, "sh", "-ec", `chmod -R ug+rwX "$0"; find "$0" -type d -exec chmod g+s {} +`, n.data)
+	mustRun(t, "sh", "-ec", `chmod -R ug+rwX "$0"; find "$0" -type d -exec chmod g+s {} +`, n.dataDir)
 	n.start(t)
 	t.Cleanup(n.killAll)
-	if got := readText(t, filepath.Join(n.data, "admin.token")); got != token {
+	if got := readText(t, filepath.Join(n.dataDir, "admin.token")); got != token {
 		t.Error("the token was replaced")
 	}
 	if got, _ := n.fetch(t, "/page"); got != stored {
 		t.Errorf("got the origin's response %d, want the stored response %d", got, stored)
 	}
 	n.restart(t)
-	edge(t, "purge", "--all", "--data", n.data)
+	edge(t, "purge", "--all", "--data", n.dataDir)
 }
 
 func exists(path string) bool {
@@ -118,8 +118,8 @@ func TestRestartOnAFullDisk(t *testing.T) {
 	t.Parallel()
 	disk := mountSmallDisk(t, 4)
 	n, dir := newNode(t), t.TempDir()
-	n.data = filepath.Join(disk, "data")
-	file, config := filepath.Join(dir, "edge.yaml"), n.expand(singleNodeClusterConfig(t, "{data}/cache", filepath.Join(dir, "cache"),
+	n.dataDir = filepath.Join(disk, "data")
+	file, config := filepath.Join(dir, "edge.yaml"), n.expandPlaceholders(singleNodeClusterConfig(t, "{data}/cache", filepath.Join(dir, "cache"),
 		"hosts: [", "hosts: [{names: [www.example.com], origin: published}, "))
 	writeFile(t, file, config)
 	n.args = []string{"serve", "--config", file}
@@ -146,13 +146,13 @@ func TestRestartOnAFullDisk(t *testing.T) {
 
 	// The new cache key rules and the new development certificate cannot be saved. The hard link keeps
 	// the old rules file from freeing its space.
-	noError(t, os.Link(filepath.Join(n.data, "hostkeys.json"), filepath.Join(disk, "link")))
+	noError(t, os.Link(filepath.Join(n.dataDir, "hostkeys.json"), filepath.Join(disk, "link")))
 	exhaustFreeSpace(t, disk)
 	changed := strings.NewReplacer("origin: web,", "origin: web, cache: {key: {query: {deny: [a]}}},", "[www.example.com]", "[www.example.com, new.example]")
 	restartWith(changed.Replace(config))
 	n.awaitOutput(t, "cannot save the cache key rules", "cannot read or save the development certificate")
 	noError(t, os.Remove(ballast))
-	edge(t, "purge", "--data", n.data, "http://"+n.http+"/page?a=1") // the current key rules map this to /page
+	edge(t, "purge", "--data", n.dataDir, "http://"+n.http+"/page?a=1") // the current key rules map this to /page
 	restartWith(config)
 	if got, _ := n.fetch(t, "/page?a=1"); got == stored {
 		t.Error("a response that was purged under unsaved key rules is back")
@@ -164,7 +164,7 @@ func TestRestartOnUnwritableDisk(t *testing.T) {
 	t.Parallel()
 	n, _ := startRestartable(t, restartConfigFor(countingOrigin(t)))
 	noError(t, unix.Prlimit(n.cmd.Process.Pid, unix.RLIMIT_FSIZE, &unix.Rlimit{}, nil))
-	_, stderr, _ := run(t, n.program, "restart", "--data", n.data)
+	_, stderr, _ := run(t, n.program, "restart", "--data", n.dataDir)
 	wantAll(t, stderr, "(?s)unchanged.*data directory")
 	n.fetch(t, "/page")
 }
@@ -176,10 +176,10 @@ func TestFilesThatInvalidateTheCacheAreReported(t *testing.T) {
 	restart := func(damaged ...string) string {
 		n.kill()
 		for _, name := range damaged {
-			writeFile(t, filepath.Join(n.data, name), "garbage")
+			writeFile(t, filepath.Join(n.dataDir, name), "garbage")
 		}
 		n.start(t)
-		status, _, _ := run(t, n.program, "status", "--data", n.data)
+		status, _, _ := run(t, n.program, "status", "--data", n.dataDir)
 		return status
 	}
 	if status := restart(); strings.Contains(status, warning) {

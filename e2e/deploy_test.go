@@ -90,7 +90,7 @@ func TestSocketUnits(t *testing.T) {
 	o := startOrigin(t)
 	n := newNode(t)
 	file := filepath.Join(t.TempDir(), "edge.yaml")
-	writeFile(t, file, n.expand(`data: "{data}"
+	writeFile(t, file, n.expandPlaceholders(`data: "{data}"
 server: {http: ["fd:`+name("edge-http.socket")+`"], access_log: {format: "off"}}
 admin: {listen: "{admin}"}
 origins: {web: {url: "`+o.url+`"}}

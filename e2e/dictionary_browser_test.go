@@ -19,7 +19,7 @@ func TestDictionaryUnderChromium(t *testing.T) {
 	project := npmProject(t, "vite")
 	build := startIn(t, project, "node", "update.js")
 	cdn := &siteCDN{hosts: yamlFromGuide(t, "dictionaries.md", "dictionary: true")}
-	a, b := cdn.add(t), cdn.add(t)
+	a, b := cdn.addNode(t), cdn.addNode(t)
 	cdn.awaitMembership(t)
 	if <-build.exited; build.err != nil {
 		t.Fatal("vite:", build.err)

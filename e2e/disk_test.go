@@ -65,7 +65,7 @@ func TestFullDisk(t *testing.T) {
 	eventually(t, "edge status names the disk and the cause", func() bool {
 		fetch(i)
 		i++
-		return regexp.MustCompile(`DEGRADED +disk ` + disk + `/cache is full: .*no space left on device`).MatchString(edge(t, "status", "--data", n.data))
+		return regexp.MustCompile(`DEGRADED +disk ` + disk + `/cache is full: .*no space left on device`).MatchString(edge(t, "status", "--data", n.dataDir))
 	})
 	if err := os.Remove(ballast); err != nil {
 		t.Fatal(err)

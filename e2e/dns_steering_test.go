@@ -64,8 +64,8 @@ func TestDNSFenced(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i := range 64 { // enough to overflow the free space in the log's last page
-		p.command(t, 0, "purge", fmt.Sprintf("http://www.cdn.example/%d/%s", i, strings.Repeat("x", 1000)))
-		if strings.Contains(p.command(t, 0, "nodes"), "fenced") {
+		p.runEdge(t, 0, "purge", fmt.Sprintf("http://www.cdn.example/%d/%s", i, strings.Repeat("x", 1000)))
+		if strings.Contains(p.runEdge(t, 0, "nodes"), "fenced") {
 			break
 		}
 	}
@@ -73,7 +73,7 @@ func TestDNSFenced(t *testing.T) {
 	// The node notices the gap when it first compares logs with a peer, or later by gossip.
 	reason := regexp.MustCompile(`(has purges that this node missed|this node has missed purges), and cannot write to the disk of ` +
 		regexp.QuoteMeta(log) + `: .*no space left on device`)
-	eventually(t, "edge status names the disk", func() bool { return reason.MatchString(p.command(t, 0, "status")) })
+	eventually(t, "edge status names the disk", func() bool { return reason.MatchString(p.runEdge(t, 0, "status")) })
 	if err := os.Remove(full); err != nil {
 		t.Fatal(err)
 	}

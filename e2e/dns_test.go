@@ -60,7 +60,7 @@ func startDNSWith(t *testing.T, config string) *node {
 	writeFile(t, places, "198.51.100.0/24 nrt\n0.0.0.0/0 fra\n::/0 fra\n2001:db8:f::/48 nrt\n")
 	file := filepath.Join(dir, "edge.yaml")
 	text := func(c string) any { return strings.Repeat(c, 250) }
-	writeFile(t, file, n.expand(fmt.Sprintf(config, text("a"), text("b"), text("c"), text("d"), text("e"), places)))
+	writeFile(t, file, n.expandPlaceholders(fmt.Sprintf(config, text("a"), text("b"), text("c"), text("d"), text("e"), places)))
 	n.args = []string{"dns", "--config", file}
 	n.start(t)
 	return n
@@ -111,7 +111,7 @@ func TestDNSWithDigAndKdig(t *testing.T) {
 			}
 		}
 	}
-	if out := edge(t, "locate", "--data", n.data, "198.51.100.9"); !strings.Contains(out, "203.0.113.1") || !strings.Contains(out, "node nrt-1: number 1 in the answer") {
+	if out := edge(t, "locate", "--data", n.dataDir, "198.51.100.9"); !strings.Contains(out, "203.0.113.1") || !strings.Contains(out, "node nrt-1: number 1 in the answer") {
 		t.Errorf("edge locate says\n%s", out)
 	}
 	if metrics := n.metrics(t); !strings.Contains(metrics, `edge_dns_site_answers_total{site="nrt"}`) {
@@ -317,14 +317,14 @@ func testSites(t *testing.T, clustered bool) {
 	p.start(t, 0)
 	p.awaitAnswers(t, "they come home", home)
 	if clustered {
-		p.command(t, 0, "nodes", "out", "iad")
+		p.runEdge(t, 0, "nodes", "out", "iad")
 		p.awaitAnswers(t, "clients of a site that an operator took out are sent to the next", [3]string{fra, fra, nrt})
-		p.command(t, 2, "nodes", "in", "iad")
+		p.runEdge(t, 2, "nodes", "in", "iad")
 		p.awaitAnswers(t, "they come home when it is back in", home)
 	}
-	p.command(t, 2, "drain")
+	p.runEdge(t, 2, "drain")
 	p.awaitAnswers(t, "clients of a site that drains are sent to the next", [3]string{fra, iad, fra})
-	p.command(t, 2, "undrain")
+	p.runEdge(t, 2, "undrain")
 	p.awaitAnswers(t, "they come home after a drain", home)
 	p.servers[1].unplug(t)
 	eventually(t, "clients of a site that is cut off are sent to the next", func() bool {
@@ -368,7 +368,7 @@ func (p *dnsSites) keepFetching(t *testing.T) (stop func()) {
 }
 
 // command runs an edge command on the node of site i.
-func (p *dnsSites) command(t *testing.T, i int, words ...string) string {
+func (p *dnsSites) runEdge(t *testing.T, i int, words ...string) string {
 	t.Helper()
 	args := append([]string{"netns", "exec", p.servers[i].name, filepath.Join(binDir, "edge")}, words...)
 	args = append(args, "--admin", fmt.Sprintf("10.%d.0.10:8081", i+1), "--data", filepath.Join(p.dirs[i], "data"))

@@ -26,9 +26,9 @@ app.listen(port, "127.0.0.1", () => console.log("listening"));
 
 // expressSite is Express behind nginx, which also serves /static/ with its default headers.
 type expressSite struct {
-	app, nginx *process
-	url        string
-	static     []string // paths; each file's content is its path
+	app, nginx  *process
+	url         string
+	staticPaths []string // paths; each file's content is its path
 }
 
 func startExpressSite(t *testing.T) *expressSite {
@@ -37,7 +37,7 @@ func startExpressSite(t *testing.T) *expressSite {
 	files := []string{"members/alice.png", "file of alice", "members/bobby.png", "file of bobby"}
 	for i := range 200 {
 		path := fmt.Sprintf("/static/%d.%s", i, []string{"css", "js", "png", "woff2"}[i%4])
-		s.static, files = append(s.static, path), append(files, path, path)
+		s.staticPaths, files = append(s.staticPaths, path), append(files, path, path)
 	}
 	// Old files get a guessed TTL. The members' files have the same time and size, and so the same ETag.
 	root, modified := siteDir(t, files...), time.Now().AddDate(0, -1, 0)
@@ -127,14 +127,14 @@ func TestExpressBehindNginx(t *testing.T) {
 	}
 
 	for _, visitor := range []string{"alice", "tracked guest", "bobby"} {
-		for _, path := range site.static {
+		for _, path := range site.staticPaths {
 			if a := get(visitor, path); a.body != path {
 				t.Fatalf("%s got %s: %s %q", visitor, path, a.Status, a.body)
 			}
 		}
 	}
 	wantStaticHits := func() {
-		for _, path := range site.static {
+		for _, path := range site.staticPaths {
 			if a := get("tracked guest", path); a.body != path || !strings.Contains(a.Header.Get("Cache-Status"), "; hit") {
 				t.Errorf("%s: %s %v %q, want a hit", path, a.Status, a.Header, a.body)
 			}

@@ -16,7 +16,7 @@ admin:
   listen: "{admin}"
 `)
 	command := func(args ...string) (stdout, stderr string) {
-		stdout, stderr, _ = run(t, filepath.Join(binDir, "edge"), append(args, "--data", n.data)...)
+		stdout, stderr, _ = run(t, filepath.Join(binDir, "edge"), append(args, "--data", n.dataDir)...)
 		return stdout, stderr
 	}
 	printed, warning := command("token", "new", "prometheus", "--scope", "read")

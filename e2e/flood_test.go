@@ -20,14 +20,14 @@ type attack struct {
 	name string
 	// run performs the attack on one connection or one batch of connections. It returns when that is
 	// finished or ctx is done.
-	run func(ctx context.Context, v *victim)
+	run func(ctx context.Context, v *attackTarget)
 	// event and protocol select the series of edge_protocol_events_total that must count the attack. If
 	// event is empty, no metric is checked.
 	event, protocol string
 }
 
 // victim is the node under attack.
-type victim struct {
+type attackTarget struct {
 	*node
 	tls                    *tls.Config
 	smallTarget, bigTarget string // targets that are cached in memory
@@ -63,14 +63,14 @@ func attacks() []attack { return slices.Concat(attacksHTTP1(), attacksHTTP2(), a
 
 // Runs all attacks together for a few seconds.
 func TestAllFloodsAtOnce(t *testing.T) {
-	v := newVictim(t, 20)
+	v := newAttackTarget(t, 20)
 	v.runAttacks(t, 5*time.Second, attacks()...)
 }
 
 // Runs the attacks one after the other, each for an equal share of the soak time.
 func TestSoakFloods(t *testing.T) {
 	d := soakDuration(t)
-	v := newVictim(t, 300)
+	v := newAttackTarget(t, 300)
 	goroutines := metricSum(t, v.node, "go_goroutines")
 	for _, a := range attacks() {
 		t.Run(a.name, func(t *testing.T) { v.runAttacks(t, d/time.Duration(len(attacks())), a) })
@@ -78,11 +78,11 @@ func TestSoakFloods(t *testing.T) {
 	awaitBaseline(t, v.node, goroutines)
 }
 
-func newVictim(t *testing.T, maxConns int) *victim {
+func newAttackTarget(t *testing.T, maxConns int) *attackTarget {
 	t.Helper()
 	t.Setenv("E2E_ORIGIN", startOrigin(t).url)
 	n, _ := startConfigured(t, attackConfig)
-	v := &victim{node: n, tls: clientTLSConfig(t, n), smallTarget: "/video/1kB.bin", bigTarget: "/video/1MB.bin", maxConns: maxConns}
+	v := &attackTarget{node: n, tls: clientTLSConfig(t, n), smallTarget: "/video/1kB.bin", bigTarget: "/video/1MB.bin", maxConns: maxConns}
 	v.tls.ClientSessionCache = tls.NewLRUClientSessionCache(10) // resumption makes handshakes cheaper for the client
 	for _, protocol := range everyProtocol {
 		c := newClient(t, n, protocol)
@@ -97,10 +97,12 @@ func newVictim(t *testing.T, maxConns int) *victim {
 
 // runAttacks attacks the node for d, and checks its memory, its metrics and its service to good
 // clients. On a busy machine it continues until all attacks are counted and enough requests are served.
-func (v *victim) runAttacks(t *testing.T, d time.Duration, attacks ...attack) {
+func (v *attackTarget) runAttacks(t *testing.T, d time.Duration, attacks ...attack) {
 	t.Helper()
 	first := v.metrics(t) // one page for all attacks: the admin token is rate-limited
-	counted := func(page string, a attack) bool { return a.event == "" || a.count(t, page) > a.count(t, first) }
+	counted := func(page string, a attack) bool {
+		return a.event == "" || a.eventCount(t, page) > a.eventCount(t, first)
+	}
 	ctx, cancel := context.WithTimeout(t.Context(), d+waitTimeout)
 	defer cancel()
 	var attackers, good sync.WaitGroup
@@ -158,7 +160,7 @@ func (v *victim) runAttacks(t *testing.T, d time.Duration, attacks ...attack) {
 }
 
 // count returns the attack's event count in a page of metrics.
-func (a *attack) count(t *testing.T, page string) float64 {
+func (a *attack) eventCount(t *testing.T, page string) float64 {
 	t.Helper()
 	if a.event == "edge_messages_stalled_total" {
 		return metricSumIn(t, page, a.event)
@@ -169,7 +171,7 @@ func (a *attack) count(t *testing.T, page string) float64 {
 // runGoodClient requests cached and uncacheable targets, which must succeed. If the machine stalls for
 // the two-second timeouts of attackConfig, the node disconnects even a good client. One error is
 // therefore tolerated, if the last response was over a second ago.
-func (v *victim) runGoodClient(ctx context.Context, t *testing.T, c *client, served *atomic.Int64) {
+func (v *attackTarget) runGoodClient(ctx context.Context, t *testing.T, c *client, served *atomic.Int64) {
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	last, failedOnce := time.Now(), false // last is the time of the last response
@@ -245,7 +247,7 @@ func awaitBaseline(t *testing.T, n *node, goroutines float64) {
 
 // holdConnections opens v.maxConns connections, and writes to each every 100 ms until all have failed
 // or ctx is done.
-func (v *victim) holdConnections(ctx context.Context, open func() (write func() error, closeConn func())) {
+func (v *attackTarget) holdConnections(ctx context.Context, open func() (write func() error, closeConn func())) {
 	type held struct {
 		write     func() error
 		closeConn func()

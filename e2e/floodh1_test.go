@@ -9,8 +9,8 @@ import (
 )
 
 func attacksHTTP1() []attack {
-	trickle := func(first, more string) func(context.Context, *victim) {
-		return func(ctx context.Context, v *victim) {
+	trickle := func(first, more string) func(context.Context, *attackTarget) {
+		return func(ctx context.Context, v *attackTarget) {
 			v.holdConnections(ctx, func() (func() error, func()) { return dialHTTPAndSend(v, first, more) })
 		}
 	}
@@ -21,13 +21,13 @@ func attacksHTTP1() []attack {
 		{"h1: pipelines that nobody reads", pipeliningAttack(false), "", ""},
 		{"h1: pipelines", pipeliningAttack(true), "pipelined", "h1"},
 		{"h1: requests for nothing", repeatedRequestAttack("GET / HTTP/1.1\r\n\r\n"), "", ""},
-		{"TLS: handshakes that never end", func(ctx context.Context, v *victim) {
+		{"TLS: handshakes that never end", func(ctx context.Context, v *attackTarget) {
 			v.holdConnections(ctx, func() (func() error, func()) { return dialAndSend(v.https, "\x16\x03\x01\x02\x00\x01\x00", "\x00") })
 		}, "", ""},
 	}
 }
 
-func dialHTTPAndSend(v *victim, first, more string) (write func() error, closeConn func()) {
+func dialHTTPAndSend(v *attackTarget, first, more string) (write func() error, closeConn func()) {
 	return dialAndSend(v.http, first, more)
 }
 
@@ -51,8 +51,8 @@ func dialAndSend(address, first, more string) (write func() error, closeConn fun
 }
 
 // pipeliningAttack returns an attack that sends many requests without waiting for responses.
-func pipeliningAttack(read bool) func(context.Context, *victim) {
-	return func(ctx context.Context, v *victim) {
+func pipeliningAttack(read bool) func(context.Context, *attackTarget) {
+	return func(ctx context.Context, v *attackTarget) {
 		conn, err := net.DialTimeout("tcp", v.http, waitTimeout)
 		if err != nil {
 			return
@@ -79,8 +79,8 @@ func pipeliningAttack(read bool) func(context.Context, *victim) {
 }
 
 // repeatedRequestAttack returns an attack that sends request repeatedly, each time on a new connection.
-func repeatedRequestAttack(request string) func(context.Context, *victim) {
-	return func(ctx context.Context, v *victim) {
+func repeatedRequestAttack(request string) func(context.Context, *attackTarget) {
+	return func(ctx context.Context, v *attackTarget) {
 		for range 50 {
 			conn, err := net.DialTimeout("tcp", v.http, waitTimeout)
 			if err != nil || ctx.Err() != nil {

@@ -15,9 +15,9 @@ import (
 // h2Flood is an HTTP/2 connection that sends arbitrary frames.
 type h2Flood struct {
 	*http2.Framer
-	block   bytes.Buffer
-	encoder *hpack.Encoder
-	id      uint32 // the last stream ID plus one
+	headerBlock bytes.Buffer
+	encoder     *hpack.Encoder
+	id          uint32 // the last stream ID plus one
 }
 
 // nextStreamID returns the next stream's identifier.
@@ -28,12 +28,12 @@ func (f *h2Flood) nextStreamID() uint32 {
 
 // encodeGET returns the header block of a GET. more are extra headers: name, value, name, value.
 func (f *h2Flood) encodeGET(target string, more ...string) []byte {
-	f.block.Reset()
+	f.headerBlock.Reset()
 	pairs := append([]string{":method", "GET", ":scheme", "https", ":authority", "edge.test", ":path", target}, more...)
 	for i := 0; i < len(pairs); i += 2 {
 		_ = f.encoder.WriteField(hpack.HeaderField{Name: pairs[i], Value: pairs[i+1]}) // writing to a buffer cannot fail
 	}
-	return f.block.Bytes()
+	return f.headerBlock.Bytes()
 }
 
 // writeHeaders opens a stream.
@@ -43,8 +43,8 @@ func (f *h2Flood) writeHeaders(id uint32, target string, end bool, more ...strin
 
 // h2Attack returns an attack that opens a connection, calls first, and then calls repeat up to 10,000
 // times, until a write fails. Either may be nil. With neverRead, it reads nothing from the connection.
-func h2Attack(neverRead bool, first, repeat func(f *h2Flood), settings ...http2.Setting) func(context.Context, *victim) {
-	return func(ctx context.Context, v *victim) {
+func h2Attack(neverRead bool, first, repeat func(f *h2Flood), settings ...http2.Setting) func(context.Context, *attackTarget) {
+	return func(ctx context.Context, v *attackTarget) {
 		conn, err := dialTLS(ctx, v.node, v.tls, "h2")
 		if err != nil {
 			return
@@ -54,7 +54,7 @@ func h2Attack(neverRead bool, first, repeat func(f *h2Flood), settings ...http2.
 		conn.SetDeadline(time.Now().Add(6 * time.Second))
 		out := bufio.NewWriterSize(conn, 16<<10)
 		f := &h2Flood{Framer: http2.NewFramer(out, conn)}
-		f.encoder = hpack.NewEncoder(&f.block)
+		f.encoder = hpack.NewEncoder(&f.headerBlock)
 		_, _ = out.WriteString(http2.ClientPreface) // Flush reports errors
 		_ = f.WriteSettings(settings...)
 		readDone := make(chan struct{})

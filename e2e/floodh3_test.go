@@ -47,8 +47,8 @@ func h3Integer(b []byte, pattern byte, bits, n int) []byte {
 
 // h3Attack returns an attack that opens a connection and calls repeat with its control stream, until
 // that fails, the connection closes or a time or count limit is reached.
-func h3Attack(repeat func(ctx context.Context, c *quic.Conn, control *quic.SendStream) error) func(context.Context, *victim) {
-	return func(ctx context.Context, v *victim) {
+func h3Attack(repeat func(ctx context.Context, c *quic.Conn, control *quic.SendStream) error) func(context.Context, *attackTarget) {
+	return func(ctx context.Context, v *attackTarget) {
 		ctx, cancel := context.WithTimeout(ctx, 6*time.Second)
 		defer cancel()
 		config := v.tls.Clone()

@@ -17,7 +17,7 @@ import (
 
 // Random bytes, half-closed connections and killed clients neither crash a node nor leak its resources.
 func TestGarbage(t *testing.T) {
-	v := newVictim(t, 50)
+	v := newAttackTarget(t, 50)
 	goroutines := metricSum(t, v.node, "go_goroutines")
 	seed := testseed.For(t)
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
@@ -51,7 +51,7 @@ func TestGarbage(t *testing.T) {
 	killClients(t, v)
 	for _, protocol := range everyProtocol {
 		c := newClient(t, v.node, protocol)
-		c.get(t, v.smallTarget).want(t, 200, hit)
+		c.get(t, v.smallTarget).want(t, 200, hitPattern)
 		closeClient(c)
 	}
 	awaitBaseline(t, v.node, goroutines)
@@ -89,7 +89,7 @@ func writeGarbage(conn net.Conn, r *rand.Rand, first string) {
 	}
 }
 
-func sendGarbageTLS(ctx context.Context, v *victim, r *rand.Rand, protocol, first string) {
+func sendGarbageTLS(ctx context.Context, v *attackTarget, r *rand.Rand, protocol, first string) {
 	conn, err := dialTLS(ctx, v.node, v.tls, protocol)
 	if err != nil {
 		return
@@ -113,7 +113,7 @@ func sendGarbageUDP(t *testing.T, address string, r *rand.Rand, first string) {
 }
 
 // killClients starts client programs and kills them in the middle of their downloads.
-func killClients(t *testing.T, v *victim) {
+func killClients(t *testing.T, v *attackTarget) {
 	t.Helper()
 	long := scriptedResponseTarget("size", "50MB", "chunks", "5000", "chunk_delay", "20ms", "header", "Cache-Control:no-store")
 	for _, tt := range []struct {

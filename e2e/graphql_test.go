@@ -40,7 +40,7 @@ func TestGraphQLWithYoga(t *testing.T) {
 	for _, protocol := range protocols {
 		t.Run(protocol, func(t *testing.T) {
 			c := newClient(t, n, protocol)
-			edge(t, "purge", "--data", n.data, c.baseURL+"/graphql")
+			edge(t, "purge", "--data", n.dataDir, c.baseURL+"/graphql")
 			post := func(body string) fullResponse {
 				return c.send(t, "POST", "/graphql", body, "Content-Type", "application/json")
 			}
@@ -61,7 +61,7 @@ func TestGraphQLWithYoga(t *testing.T) {
 			if want(get("query", posts), "Hello") != first || want(post(`{"query":"`+users+`"}`), "Ada") != user {
 				t.Error("GET and POST of one query both reached the origin")
 			}
-			edge(t, "purge", "--data", n.data, "--group", c.baseURL[strings.LastIndex(c.baseURL, "/")+1:], "Post")
+			edge(t, "purge", "--data", n.dataDir, "--group", c.baseURL[strings.LastIndex(c.baseURL, "/")+1:], "Post")
 			if want(get("query", posts), "Hello") == first || want(get("query", users), "Ada") != user {
 				t.Error("the purge of Post did not remove exactly the result with a Post")
 			}

@@ -282,7 +282,7 @@ func (o *sampleOrigin) start(t *testing.T) {
 }
 
 // requests returns how many requests the origin saw for a path.
-func (o *sampleOrigin) requests(t *testing.T, path string) int64 {
+func (o *sampleOrigin) requestCount(t *testing.T, path string) int64 {
 	t.Helper()
 	resp, err := http.Get(o.url + "/_origin/stats")
 	if err != nil {
@@ -301,16 +301,16 @@ type node struct {
 	*process
 	program            string
 	args               []string
-	files              []*os.File // inherited by the process
+	inheritedFiles     []*os.File // inherited by the process
 	http, https, admin string     // addresses
-	data, dir          string
+	dataDir, dir       string
 }
 
 // startEdge starts a node in front of o, configured only by flags.
 func startEdge(t *testing.T, o *sampleOrigin, more ...string) *node {
 	t.Helper()
 	n := newNode(t)
-	n.args = append([]string{"serve", "--origin", o.url, "--http", n.http, "--https", n.https, "--admin", n.admin, "--data", n.data}, more...)
+	n.args = append([]string{"serve", "--origin", o.url, "--http", n.http, "--https", n.https, "--admin", n.admin, "--data", n.dataDir}, more...)
 	n.start(t)
 	return n
 }
@@ -321,19 +321,19 @@ func startConfigured(t *testing.T, text string) (*node, string) {
 	t.Helper()
 	n := newNode(t)
 	file := filepath.Join(t.TempDir(), "edge.yaml")
-	writeFile(t, file, n.expand(text))
-	n.args = []string{"serve", "--config", file, "--data", n.data}
+	writeFile(t, file, n.expandPlaceholders(text))
+	n.args = []string{"serve", "--config", file, "--data", n.dataDir}
 	n.start(t)
 	return n, file
 }
 
 func newNode(t *testing.T) *node {
 	t.Helper()
-	return &node{program: filepath.Join(binDir, "edge"), http: freeAddress(t), https: freeAddress(t), admin: freeAddress(t), data: t.TempDir()}
+	return &node{program: filepath.Join(binDir, "edge"), http: freeAddress(t), https: freeAddress(t), admin: freeAddress(t), dataDir: t.TempDir()}
 }
 
-func (n *node) expand(text string) string {
-	return strings.NewReplacer("{http}", n.http, "{https}", n.https, "{admin}", n.admin, "{data}", n.data).Replace(text)
+func (n *node) expandPlaceholders(text string) string {
+	return strings.NewReplacer("{http}", n.http, "{https}", n.https, "{admin}", n.admin, "{data}", n.dataDir).Replace(text)
 }
 
 func writeFile(t *testing.T, name, text string) {
@@ -347,7 +347,7 @@ func writeFile(t *testing.T, name, text string) {
 // the node to rejoin its cluster, so that tests also reach it while it is fenced.
 func (n *node) start(t *testing.T) {
 	t.Helper()
-	n.process = startWithFiles(t, n.dir, n.files, n.program, n.args...)
+	n.process = startWithFiles(t, n.dir, n.inheritedFiles, n.program, n.args...)
 	eventually(t, "edge is ready", func() bool {
 		if !n.running() {
 			t.Fatalf("edge ended: %v\n%s", n.err, tail(n.output.String(), 20))
@@ -373,7 +373,7 @@ func (n *node) readiness() (status int, body string) {
 	return resp.StatusCode, string(text)
 }
 
-func (n *node) caFile() string { return filepath.Join(n.data, "tls", "development-ca.pem") }
+func (n *node) caFile() string { return filepath.Join(n.dataDir, "tls", "development-ca.pem") }
 
 // metrics returns the metrics page.
 func (n *node) metrics(t *testing.T) string {
@@ -384,7 +384,7 @@ func (n *node) metrics(t *testing.T) string {
 // adminPage returns a page of the admin listener.
 func (n *node) adminPage(t *testing.T, path string) string {
 	t.Helper()
-	token, err := os.ReadFile(filepath.Join(n.data, "admin.token"))
+	token, err := os.ReadFile(filepath.Join(n.dataDir, "admin.token"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -86,7 +86,7 @@ tests:
 	stdout, stderr, _ := run(t, "promtool", "test", "rules", file)
 	wantAll(t, stdout+stderr, `the hit ratio of \* is \d+ points below that of the last day, mostly because of set-cookie"`)
 	eventually(t, "edge top on the other node names the reason", func() bool {
-		return regexp.MustCompile("TOP REASONS\n.* response sets a cookie").MatchString(edge(t, "top", "--by", "reasons", "--data", nodes[1].data))
+		return regexp.MustCompile("TOP REASONS\n.* response sets a cookie").MatchString(edge(t, "top", "--by", "reasons", "--data", nodes[1].dataDir))
 	})
 }
 

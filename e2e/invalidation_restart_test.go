@@ -42,7 +42,7 @@ func TestInvalidationsSurviveRestarts(t *testing.T) {
 	stop() // now the responses are only on disk
 	kill := func() {
 		eventually(t, "the invalidation is saved", func() bool {
-			_, err := os.Stat(filepath.Join(n.data, "invalidations"))
+			_, err := os.Stat(filepath.Join(n.dataDir, "invalidations"))
 			return err == nil
 		})
 		n.killAll()

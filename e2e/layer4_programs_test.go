@@ -89,7 +89,7 @@ func TestLayer4Mail(t *testing.T) {
 		server.kill()
 	}
 	eventually(t, "edge status names the stream", func() bool {
-		stdout, _, _ := run(t, b.program, "status", "--data", b.data)
+		stdout, _, _ := run(t, b.program, "status", "--data", b.dataDir)
 		return strings.Contains(stdout, "stream s is down")
 	})
 }

@@ -27,21 +27,21 @@ import (
 // balancer is a node with layer 4 streams. The streams section must come last in its configuration.
 type balancer struct {
 	*node
-	file, text string
+	file, configText string
 }
 
 func startBalancer(t *testing.T, format string, args ...any) *balancer {
 	t.Helper()
 	text := "admin: {listen: '{admin}'}\ndata: {data}\n" + fmt.Sprintf(format, args...)
 	n, file := startConfigured(t, text)
-	return &balancer{n, file, n.expand(text)}
+	return &balancer{n, file, n.expandPlaceholders(text)}
 }
 
 func (m *machine) startBalancer(t *testing.T, format string, args ...any) *balancer {
 	t.Helper()
 	b := &balancer{node: newNode(t), file: filepath.Join(t.TempDir(), "edge.yaml")}
-	b.text = "admin: {listen: 'off'}\ndata: " + b.data + "\n" + fmt.Sprintf(format, args...)
-	writeFile(t, b.file, b.text)
+	b.configText = "admin: {listen: 'off'}\ndata: " + b.dataDir + "\n" + fmt.Sprintf(format, args...)
+	writeFile(t, b.file, b.configText)
 	b.process = m.start(t, b.program, "serve", "--config", b.file)
 	b.awaitOutput(t, `"serving"`)
 	return b
@@ -52,7 +52,7 @@ func (m *machine) startBalancer(t *testing.T, format string, args ...any) *balan
 func (b *balancer) reload(i int) error {
 	count := func() int { return strings.Count(b.output.String(), "configuration reloaded") }
 	before := count()
-	text := fmt.Sprintf("%s\n  extra%d: {listen: ['127.0.0.1:0'], udp: ['127.0.0.1:0'], endpoints: [{address: '%s'}]}\n", b.text, i, b.http)
+	text := fmt.Sprintf("%s\n  extra%d: {listen: ['127.0.0.1:0'], udp: ['127.0.0.1:0'], endpoints: [{address: '%s'}]}\n", b.configText, i, b.http)
 	err := errors.Join(os.WriteFile(b.file+".new", []byte(text), 0o644), os.Rename(b.file+".new", b.file), b.cmd.Process.Signal(syscall.SIGHUP))
 	for deadline := time.Now().Add(waitTimeout); err == nil && count() == before; <-time.After(5 * time.Millisecond) {
 		if time.Now().After(deadline) {
@@ -196,7 +196,7 @@ streams:
 		}
 	}
 	b.whileReloading(t, pingAll)
-	if shown := edge(t, "streams", "--data", b.data); !strings.Contains(shown, "passed: least-connections, 3 of 10000 sessions open") {
+	if shown := edge(t, "streams", "--data", b.dataDir); !strings.Contains(shown, "passed: least-connections, 3 of 10000 sessions open") {
 		t.Errorf("edge streams:\n%s", shown)
 	}
 	b.signal(t, syscall.SIGTERM)

@@ -69,7 +69,7 @@ func TestOriginDown(t *testing.T) {
 			strings.Contains(c.get(t, strict).Header.Get("Cache-Status"), "fwd=stale")
 	})
 	o.kill()
-	c.get(t, fresh).want(t, 200, hit)
+	c.get(t, fresh).want(t, 200, hitPattern)
 	eventually(t, "the stale one is served for its error", func() bool {
 		a := c.get(t, stale)
 		if a.StatusCode != 200 || a.body != "stale" {
@@ -106,7 +106,7 @@ func TestRaceBuild(t *testing.T) {
 	o := startOrigin(t)
 	n := newNode(t)
 	n.program = program
-	n.args = []string{"serve", "--origin", o.url, "--http", n.http, "--https", n.https, "--admin", n.admin, "--data", n.data}
+	n.args = []string{"serve", "--origin", o.url, "--http", n.http, "--https", n.https, "--admin", n.admin, "--data", n.dataDir}
 	n.start(t)
 	var wg sync.WaitGroup
 	for _, protocol := range protocols {
@@ -148,7 +148,7 @@ func TestStartFailsIfPortOrDataInUse(t *testing.T) {
 	n := startEdge(t, startOrigin(t))
 	for _, tt := range []struct{ name, http, data, want string }{
 		{"port taken", n.http, t.TempDir(), n.http},
-		{"data taken", freeAddress(t), n.data, n.data},
+		{"data taken", freeAddress(t), n.dataDir, n.dataDir},
 	} {
 		out, err := exec.Command(n.program, "serve", "--origin", "http://127.0.0.1:9", "--http", tt.http, "--https", freeAddress(t), "--admin", freeAddress(t), "--data", tt.data).CombinedOutput()
 		if err == nil || !strings.Contains(string(out), tt.want) {

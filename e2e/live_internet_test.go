@@ -37,7 +37,7 @@ const (
 type fakeInternet struct {
 	*machine
 	t         *testing.T
-	roots     string // in PEM
+	rootsPEM  string // in PEM
 	pebble    *process
 	oldServer *http.Server
 
@@ -78,7 +78,7 @@ func newFakeInternet(t *testing.T) *fakeInternet {
 	})
 	ca, root := in.startCA()
 	serve(":8443", ca)
-	in.roots = readText(t, cert) + root
+	in.rootsPEM = readText(t, cert) + root
 	return in
 }
 
@@ -94,7 +94,7 @@ func (in *fakeInternet) addServer(b *bootedMachine, public string) {
 	addPublicAddress(in.t, b.machine, public)
 	m := &manual{machine: b}
 	m.run(in.t, "/", "rm -f /etc/resolv.conf; echo nameserver "+ansibleOrigin+" >/etc/resolv.conf")
-	m.writeFile(in.t, "/etc/ssl/certs/ca-certificates.crt", in.roots)
+	m.writeFile(in.t, "/etc/ssl/certs/ca-certificates.crt", in.rootsPEM)
 }
 
 // startCA starts pebble. It returns a handler that adds the delays and rate limit of a public CA, and
@@ -202,7 +202,7 @@ func (in *fakeInternet) query(query *dns.Msg, server string) (*dns.Msg, error) {
 // server and from edge.
 func (in *fakeInternet) startVisitors(t *testing.T) (fromOld, fromEdge *atomic.Int64) {
 	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM([]byte(in.roots))
+	roots.AppendCertsFromPEM([]byte(in.rootsPEM))
 	dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
 		for _, rr := range in.resolve(new(dns.Msg).SetQuestion("www.example.com.", dns.TypeA)).Answer {
 			if a, ok := rr.(*dns.A); ok {

@@ -98,7 +98,7 @@ func TestSharedEvents(t *testing.T) {
 	eventually(t, "the client has moved to the shared stream", func() bool { return o.subscribers.Load() == 1 })
 	next()
 
-	edge(t, "drain", "--data", n.data)
+	edge(t, "drain", "--data", n.dataDir)
 	for _, c := range clients {
 		_, err := io.ReadAll(c)
 		noError(t, err)

@@ -53,7 +53,7 @@ func TestGRPCStatuses(t *testing.T) {
 
 func wantEndpointFailures(t *testing.T, n *node, want string) {
 	t.Helper()
-	if got := edge(t, "origins", "--json", "--data", n.data); !regexp.MustCompile(`"failures": ?` + want + `\b`).MatchString(got) {
+	if got := edge(t, "origins", "--json", "--data", n.dataDir); !regexp.MustCompile(`"failures": ?` + want + `\b`).MatchString(got) {
 		t.Errorf("want %s failures: %s", want, got)
 	}
 }

@@ -113,8 +113,8 @@ func TestLongLivedReloadAndDrain(t *testing.T) {
 	all := openLongLivedSet(t, n)
 
 	other := startLongLivedOrigin(t, true)
-	writeFile(t, file, n.expand(longLivedConfig{server: "extended_connect: false, limits: {drain_timeout: 1h}"}.text(other.URL)))
-	edge(t, "reload", "--data", n.data)
+	writeFile(t, file, n.expandPlaceholders(longLivedConfig{server: "extended_connect: false, limits: {drain_timeout: 1h}"}.text(other.URL)))
+	edge(t, "reload", "--data", n.dataDir)
 	all.wantWorking(t, o, 1)
 	openWebSocket(t, n, "h1", "/gorilla").echoFrame(t, "HTTP/1.1 has no switch")
 	for _, protocol := range []string{"h2", "h3"} {
@@ -123,7 +123,7 @@ func TestLongLivedReloadAndDrain(t *testing.T) {
 		}
 	}
 
-	edge(t, "drain", "--data", n.data)
+	edge(t, "drain", "--data", n.dataDir)
 	all.wantDrained(t)
 	for _, call := range all.calls {
 		call.echoMessage(t, "calls go on")

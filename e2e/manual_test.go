@@ -21,7 +21,7 @@ type manual struct {
 // docBlock is one block of commands in a document.
 type docBlock struct {
 	doc, text string
-	covered   bool
+	tested    bool
 }
 
 // shellCommandStart matches text that starts with a shell command.
@@ -103,7 +103,7 @@ func (m *manual) take(t *testing.T, doc, words string) string {
 	if found == nil {
 		t.Fatalf("%s: no block has %q", doc, words)
 	}
-	found.covered = true
+	found.tested = true
 	return found.text
 }
 
@@ -179,7 +179,7 @@ func TestManual(t *testing.T) {
 	}
 	m.takeBlocksOfOtherTests(t)
 	for _, b := range m.blocks {
-		if !b.covered {
+		if !b.tested {
 			t.Errorf("%s: nobody has tried\n%s", b.doc, b.text)
 		}
 	}

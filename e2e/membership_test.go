@@ -32,11 +32,11 @@ func TestPurgeReceiptOnWipedNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	data := t.TempDir()
-	writeFile(t, lost.args[2], strings.ReplaceAll(string(config), lost.data, data))
-	lost.data = data
+	writeFile(t, lost.args[2], strings.ReplaceAll(string(config), lost.dataDir, data))
+	lost.dataDir = data
 	lost.process = lost.machine.start(t, lost.program, lost.args...)
 	for range 20 { // starting right after the restart
-		eventually(t, "it answers", func() bool { return lost.api(t, "GET", "/v1/status", "", nil) == 200 })
+		eventually(t, "it answers", func() bool { return lost.callAPI(t, "GET", "/v1/status", "", nil) == 200 })
 		if r, complete := lost.purgeAndWait(t, everything, "100ms"); complete || r.Converged {
 			t.Fatalf("converged without the node that is cut off: %+v", r)
 		}
@@ -71,7 +71,7 @@ func TestDuplicateNodeName(t *testing.T) {
 	}
 	req, _ := http.NewRequest("POST", "http://"+later.admin+"/v1/purges", strings.NewReader(`{"all": true}`))
 	req.Header.Set("Content-Type", "application/json")
-	req.Header.Set("Authorization", "Bearer "+strings.TrimSpace(readText(t, filepath.Join(later.data, "admin.token"))))
+	req.Header.Set("Authorization", "Bearer "+strings.TrimSpace(readText(t, filepath.Join(later.dataDir, "admin.token"))))
 	if resp, err := http.DefaultClient.Do(req); err != nil || resp.Body.Close() != nil || resp.StatusCode != 503 {
 		t.Errorf("a purge that would reach no other node: %v, %v", resp, err)
 	}
@@ -153,16 +153,16 @@ func TestGoneNodeCanRejoin(t *testing.T) {
 	t.Parallel()
 	nodes := startCluster(t, "http://127.0.0.1:1", 2)
 	a, b := nodes[0], nodes[1]
-	eventually(t, "they know each other", func() bool { return strings.Contains(edge(t, "nodes", "--data", a.data), b.name) })
+	eventually(t, "they know each other", func() bool { return strings.Contains(edge(t, "nodes", "--data", a.dataDir), b.name) })
 	b.kill()
 	eventually(t, "it is declared gone", func() bool {
-		_, _, code := run(t, a.program, "nodes", "gone", b.name, "--data", a.data)
+		_, _, code := run(t, a.program, "nodes", "gone", b.name, "--data", a.dataDir)
 		return code == 0
 	})
 	b.start(t)
 	eventually(t, "it knows that", func() bool {
-		return strings.Contains(edge(t, "nodes", "--data", b.data), "gone") && b.phase(t) == "fenced"
+		return strings.Contains(edge(t, "nodes", "--data", b.dataDir), "gone") && b.phase(t) == "fenced"
 	})
-	edge(t, "nodes", "in", b.name, "--data", a.data)
+	edge(t, "nodes", "in", b.name, "--data", a.dataDir)
 	eventually(t, "it serves again", func() bool { return b.phase(t) == "serving" })
 }

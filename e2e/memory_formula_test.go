@@ -78,7 +78,7 @@ func TestSoakConnectionLimit(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			c := newConnectionLoad(t, newMemoryCgroup(t, 1<<30), "")
 			c.openConnections(connectionsPerGiB+1, tt.visits)
-			status := edge(t, "status", "--data", c.node.data)
+			status := edge(t, "status", "--data", c.node.dataDir)
 			if metricSum(t, c.node, "edge_connections_refused_total", `limit="`+tt.limit+`"`) == 0 || !strings.Contains(status, tt.remedy) {
 				t.Errorf("no connection was refused for %s:\n%s", tt.limit, status)
 			}
@@ -140,7 +140,7 @@ type connectionLoad struct {
 	node              *node
 	tlsConfig         *tls.Config
 	establishedClient *client // connected before any limit is reached
-	quic              [64]*quic.Transport
+	quicTransports    [64]*quic.Transport
 	readers           sync.WaitGroup
 	budgetBytes       atomic.Int64 // sum of the connections' allowances in the formula
 	refusedRequests   atomic.Int64 // with status 503
@@ -182,10 +182,10 @@ origins: {web: {url: %[2]q, connections: 5000, concurrency: 5000}, h2: {url: %[2
 hosts: [{names: ["*"], origin: web, routes: [{path: /h2/*, origin: h2}]}]
 `, limits, startSizedOrigin(t)))
 	c := &connectionLoad{t: t, node: n, tlsConfig: clientTLSConfig(t, n), establishedClient: newClient(t, n, "h2")}
-	for i := range c.quic {
+	for i := range c.quicTransports {
 		socket := must(net.ListenUDP("udp", &net.UDPAddr{IP: loadClientIP(i)}))
-		c.quic[i] = &quic.Transport{Conn: socket}
-		t.Cleanup(func() { c.quic[i].Close(); socket.Close() })
+		c.quicTransports[i] = &quic.Transport{Conn: socket}
+		t.Cleanup(func() { c.quicTransports[i].Close(); socket.Close() })
 	}
 	t.Cleanup(c.readers.Wait)
 	for range 3 {
@@ -238,7 +238,7 @@ func (c *connectionLoad) transport(i int, protocol string) http.RoundTripper {
 		return &http3.Transport{
 			TLSClientConfig: c.tlsConfig, QUICConfig: &quic.Config{InitialStreamReceiveWindow: 64 << 10, MaxStreamReceiveWindow: 64 << 10},
 			Dial: func(ctx context.Context, address string, tc *tls.Config, qc *quic.Config) (*quic.Conn, error) {
-				return c.quic[i%len(c.quic)].Dial(ctx, must(net.ResolveUDPAddr("udp", address)), tc, qc)
+				return c.quicTransports[i%len(c.quicTransports)].Dial(ctx, must(net.ResolveUDPAddr("udp", address)), tc, qc)
 			},
 		}
 	}

@@ -78,7 +78,7 @@ hosts: [{names: ["*"], origin: web}]
 // cgroup.
 func (n *node) startInCgroup(t *testing.T, group, config string) {
 	file := filepath.Join(t.TempDir(), "edge.yaml")
-	writeFile(t, file, n.expand(config))
+	writeFile(t, file, n.expandPlaceholders(config))
 	if n.args = []string{"serve", "--config", file}; group != "" {
 		n.program, n.args = "sh", append([]string{"-c", `echo $$ >"$0/cgroup.procs" && exec "$@"`, group, n.program}, n.args...)
 	}
@@ -285,7 +285,7 @@ func (s *workingSet) runSlowDownloads(wave, clients int) {
 			})
 		})
 	}
-	if status := edge(t, "status", "--data", s.node.data); !strings.Contains(status, "requests are refused: memory is low") {
+	if status := edge(t, "status", "--data", s.node.dataDir); !strings.Contains(status, "requests are refused: memory is low") {
 		t.Errorf("edge status does not show the refusals:\n%s", status)
 	}
 }

@@ -66,12 +66,12 @@ func TestHead(t *testing.T) {
 		if a := c.get(t, target); len(a.body) != 70000 {
 			t.Errorf("%s: GET after HEAD: %d bytes", protocol, len(a.body))
 		}
-		if a := head(200, hit); a.Header.Get("Content-Length") != "70000" || a.Header.Get("Etag") != `"v"` {
+		if a := head(200, hitPattern); a.Header.Get("Content-Length") != "70000" || a.Header.Get("Etag") != `"v"` {
 			t.Errorf("%s: hit: %v", protocol, a.Header)
 		}
-		head(304, hit, "If-None-Match", `"v"`)
+		head(304, hitPattern, "If-None-Match", `"v"`)
 		// Range is ignored in a HEAD request (RFC 9110 14.2).
-		if a := head(200, hit, "Range", "bytes=0-9"); a.Header.Get("Content-Range") != "" {
+		if a := head(200, hitPattern, "Range", "bytes=0-9"); a.Header.Get("Content-Range") != "" {
 			t.Errorf("%s: HEAD with Range: %v", protocol, a.Header)
 		}
 	}
@@ -85,7 +85,7 @@ func TestEarlyDataField(t *testing.T) {
 	for _, protocol := range everyProtocol {
 		c := newClient(t, n, protocol)
 		target := scriptedResponseTarget("body", "x", "for", protocol, "header", "Cache-Control:max-age=600")
-		before := o.requests(t, "/_origin/respond")
+		before := o.requestCount(t, "/_origin/respond")
 		if a := c.get(t, target, "Early-Data", "1"); a.StatusCode != 425 {
 			t.Errorf("%s: miss: %s", protocol, a.Status)
 		}
@@ -94,10 +94,10 @@ func TestEarlyDataField(t *testing.T) {
 		if a := c.do(t, post); a.StatusCode != 425 {
 			t.Errorf("%s: POST: %s", protocol, a.Status)
 		}
-		if got := o.requests(t, "/_origin/respond"); got != before {
+		if got := o.requestCount(t, "/_origin/respond"); got != before {
 			t.Errorf("%s: %d early requests reached the origin", protocol, got-before)
 		}
-		c.get(t, target).want(t, 200, miss)
-		c.get(t, target, "Early-Data", "1").want(t, 200, hit)
+		c.get(t, target).want(t, 200, missPattern)
+		c.get(t, target, "Early-Data", "1").want(t, 200, hitPattern)
 	}
 }

@@ -63,7 +63,7 @@ func TestClusterWithTheSecondRelease(t *testing.T) {
 	c.nodes[0].program = program
 	configureCluster(t, c.nodes, origin.URL)
 	for _, n := range c.nodes {
-		n.edit(t, "preset: local", "preset: wan\n  share_timeout: 20s\n  site: fra", "hosts: [", "hosts: [{names: [www.example.com], origin: published}, ")
+		n.editConfig(t, "preset: local", "preset: wan\n  share_timeout: 20s\n  site: fra", "hosts: [", "hosts: [{names: [www.example.com], origin: published}, ")
 		n.start(t)
 	}
 	c.awaitFetchesPerURL(t, 1)
@@ -130,7 +130,7 @@ func (f *largeFile) testSharing(t *testing.T, from, owner *clusterNode) {
 // testPeerProtocols exercises each node-to-node protocol in one direction.
 func (c *sharedCluster) testPeerProtocols(t *testing.T, from, to *clusterNode) {
 	command := func(args ...string) string {
-		stdout, stderr, code := run(t, from.program, append(args, "--data", from.data)...)
+		stdout, stderr, code := run(t, from.program, append(args, "--data", from.dataDir)...)
 		if code != 0 {
 			t.Fatalf("edge %v: exit code %d\n%s%s", args, code, stdout, stderr)
 		}
@@ -153,8 +153,8 @@ func (c *sharedCluster) testPeerProtocols(t *testing.T, from, to *clusterNode) {
 	c.versions.get(path).Add(1)
 	command("purge", "--wait", url)
 	command("preload", url)
-	if !servedAs(to, path, to.name+"; hit") || c.version(t, to, path) != 1 || c.version(t, from, path) != 1 || c.fetches.get(path).Load() != 2 {
-		t.Errorf("after a purge and a preload: version %d, %d origin requests", c.version(t, to, path), c.fetches.get(path).Load())
+	if !servedAs(to, path, to.name+"; hit") || c.servedVersion(t, to, path) != 1 || c.servedVersion(t, from, path) != 1 || c.fetches.get(path).Load() != 2 {
+		t.Errorf("after a purge and a preload: version %d, %d origin requests", c.servedVersion(t, to, path), c.fetches.get(path).Load())
 	}
 
 	from.publish(t, 0, siteDir(t, "index.html", from.name))

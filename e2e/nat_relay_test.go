@@ -95,13 +95,13 @@ func (r *natRelay) forwardReplies(back *net.UDPConn) {
 }
 
 // hold buffers the node's packets until release is called.
-func (r *natRelay) hold() {
+func (r *natRelay) holdPackets() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.holdingPackets = true
 }
 
-func (r *natRelay) release() {
+func (r *natRelay) releasePackets() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.holdingPackets = false

@@ -30,7 +30,7 @@ func TestNewcomer(t *testing.T) {
 	origin := freeAddress(t)
 	// EDGE_ADMIN may point to the user's real cluster, which must not receive the demo's purge.
 	makeRun := []string{"make", "-C", clone, "run", "ORIGIN=" + origin, "HTTP=" + n.http, "HTTPS=" + n.https,
-		"ADMIN=" + n.admin, "DATA=" + n.data, "EDGE_ADMIN=" + freeAddress(t)}
+		"ADMIN=" + n.admin, "DATA=" + n.dataDir, "EDGE_ADMIN=" + freeAddress(t)}
 	demo := startDemo(t, n, makeRun...)
 	suggested := regexp.MustCompile(`(?m)^  (bin/edge .*)$`).FindAllStringSubmatch(demo.output.String(), -1)
 	var printed []byte
@@ -53,15 +53,15 @@ func TestNewcomer(t *testing.T) {
 	}
 	interruptDemo(t, demo, origin, n.http, strings.Replace(n.http, ".1:", ".3:", 1))
 	demo = startDemo(t, n, again...)
-	edge(t, "get", "--data", n.data, "https://"+n.https+"/") // as a browser would
+	edge(t, "get", "--data", n.dataDir, "https://"+n.https+"/") // as a browser would
 	interruptDemo(t, demo, origin, n.http)
 
 	// The README's next example uses the same addresses and data directory.
 	public := t.TempDir()
 	writeFile(t, filepath.Join(public, "index.html"), "hello\n")
-	n.args = []string{"serve", "--origin", public, "--http", n.http, "--https", n.https, "--admin", n.admin, "--data", n.data}
+	n.args = []string{"serve", "--origin", public, "--http", n.http, "--https", n.https, "--admin", n.admin, "--data", n.dataDir}
 	n.start(t)
-	wantAll(t, edge(t, "get", "--http3", "--data", n.data, "https://"+n.https+"/"), `1\. 200 OK, HTTP/3\.0, 6 bytes`)
+	wantAll(t, edge(t, "get", "--http3", "--data", n.dataDir, "https://"+n.https+"/"), `1\. 200 OK, HTTP/3\.0, 6 bytes`)
 }
 
 // startDemo starts `make run`, which must print what the README shows, except for TTLs and the settings of n.
@@ -77,7 +77,7 @@ func startDemo(t *testing.T, n *node, command ...string) *process {
 	_, shown, _ := strings.Cut(readText(t, "../README.md"), "```text\n")
 	shown, _, _ = strings.Cut(shown, "```")
 	wantAll(t, shown, "detail=peer", "HTTP/3.0", "GeoDNS", "3 of 3", "Dashboard")
-	shown = strings.NewReplacer("127.0.0.1:8081", n.admin, "data/", n.data+"/").Replace(shown)
+	shown = strings.NewReplacer("127.0.0.1:8081", n.admin, "data/", n.dataDir+"/").Replace(shown)
 	wantAll(t, demo.output.String(), strings.ReplaceAll(regexp.QuoteMeta(shown), "ttl=30", `ttl=-?\d+`))
 	return demo
 }

@@ -38,7 +38,7 @@ func TestProtectedFolderBehindNginx(t *testing.T) {
 	}
 	configureCluster(t, nodes, origin)
 	for _, n := range nodes {
-		n.edit(t, "https: []", n.expand(`https: ["{https}"]`), "preset: local", "preset: wan\n  site: fra\n  share_timeout: 20s",
+		n.editConfig(t, "https: []", n.expandPlaceholders(`https: ["{https}"]`), "preset: local", "preset: wan\n  site: fra\n  share_timeout: 20s",
 			"origin: o}", "origin: o, routes: [{path: /team/*, access: {users: "+comboUsersYAML()+"}}]}")
 		n.start(t)
 	}

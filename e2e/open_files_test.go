@@ -16,7 +16,7 @@ func TestClientsCannotExhaustOpenFiles(t *testing.T) {
 	const files = 256
 	n := newNode(t)
 	n.program, n.args = "sh", []string{"-c", `ulimit -n 256 && exec "$0" "$@"`, n.program,
-		"serve", "--origin", startOrigin(t).url, "--http", n.http, "--https", n.https, "--admin", n.admin, "--data", n.data}
+		"serve", "--origin", startOrigin(t).url, "--http", n.http, "--https", n.https, "--admin", n.admin, "--data", n.dataDir}
 	n.start(t)
 	established := must(net.Dial("tcp", n.http))
 	defer established.Close()
@@ -26,7 +26,7 @@ func TestClientsCannotExhaustOpenFiles(t *testing.T) {
 		}
 	}
 	eventually(t, "edge status names the limit", func() bool {
-		return strings.Contains(edge(t, "status", "--data", n.data), "connections are refused: too many files are open")
+		return strings.Contains(edge(t, "status", "--data", n.dataDir), "connections are refused: too many files are open")
 	})
 	newIdleConnClient(t, n, false).get(established) // a miss
 	if !n.purge(t, `{"all": true}`) {
@@ -45,7 +45,7 @@ func TestOriginsCannotExhaustOpenFiles(t *testing.T) {
 	defer silent.Close()
 	n := newNode(t)
 	n.program, n.args = "sh", []string{"-c", `ulimit -n 256 && exec "$0" "$@"`, n.program,
-		"serve", "--origin", "http://" + silent.Addr().String(), "--http", n.http, "--https", n.https, "--admin", n.admin, "--data", n.data}
+		"serve", "--origin", "http://" + silent.Addr().String(), "--http", n.http, "--https", n.https, "--admin", n.admin, "--data", n.dataDir}
 	n.start(t)
 	var clients []net.Conn
 	for range files * 2 / 3 {
@@ -71,7 +71,7 @@ func TestOriginsCannotExhaustOpenFiles(t *testing.T) {
 	if !n.purge(t, `{"all": true}`) {
 		t.Error("a purge failed")
 	}
-	status := edge(t, "status", "--data", n.data)
+	status := edge(t, "status", "--data", n.dataDir)
 	if wantAll(t, status, "origin .*: requests are refused: too many files are open"); strings.Contains(status, "is down") {
 		t.Errorf("the origin is blamed:\n%s", status)
 	}
@@ -86,7 +86,7 @@ func TestStreamsCannotExhaustOpenFiles(t *testing.T) {
 			defer must(net.Listen("tcp", back)).Close()
 			defer must(net.ListenPacket("udp", back)).Close()
 			config := filepath.Join(t.TempDir(), "edge.yaml")
-			writeFile(t, config, n.expand(fmt.Sprintf(`
+			writeFile(t, config, n.expandPlaceholders(fmt.Sprintf(`
 data: "{data}"
 server: {http: ["{http}"], https: ["{https}"]}
 admin: {listen: "{admin}"}

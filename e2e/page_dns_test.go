@@ -58,7 +58,7 @@ func queryFromSubnet(t *testing.T, server, network string) {
 
 func openDNSPage(t *testing.T, nodes ...*node) *pageTab {
 	p := openPage(t, startChromium(t, 10*waitTimeout), &viewCluster{nodes: nodes})
-	token, err := os.ReadFile(filepath.Join(nodes[0].data, admin.TokenFile))
+	token, err := os.ReadFile(filepath.Join(nodes[0].dataDir, admin.TokenFile))
 	p.must(nil, err)
 	p.signIn(strings.TrimSpace(string(token)))
 	return p
@@ -81,14 +81,14 @@ func (p *pageTab) awaitColour(country, pop string) {
 
 func (p *pageTab) explainClient(address string) {
 	p.eval(fmt.Sprintf("$('[name=address]').value = %q", address))
-	p.press("[name=address]")
+	p.focusAndPressEnter("[name=address]")
 }
 
 func TestPageForStandaloneDNS(t *testing.T) {
 	full(t)
 	requireProgram(t, "chromium")
 	n, file := newNode(t), filepath.Join(t.TempDir(), "edge.yaml")
-	writeFile(t, file, n.expand(pageDNSStandalone))
+	writeFile(t, file, n.expandPlaceholders(pageDNSStandalone))
 	n.args = []string{"dns", "--config", file}
 	n.start(t)
 	p := openDNSPage(t, n)
@@ -127,18 +127,18 @@ func TestPageForClusteredDNS(t *testing.T) {
 	nrt, _ := startConfigured(t, fmt.Sprintf(pageDNSClustered, "nrt", freeAddress(t), seed, "public: [10.0.0.2], place: {lon: 139.7}"))
 	p := openDNSPage(t, fra, nrt)
 	defer p.reportErrors()
-	p.press("nav [href='#dns']")
+	p.focusAndPressEnter("nav [href='#dns']")
 	p.awaitColour("Japan", "nrt")
 	p.awaitText("#problems", "private address 10.0.0.2 of node nrt-1")
 	p.awaitText("#problems", "nrt-1 has no cluster.place.lat")
 	for _, n := range p.nodes {
 		eventually(t, "both PoPs are available", func() bool {
-			out := edge(t, "locate", "--countries", "--data", n.data)
+			out := edge(t, "locate", "--countries", "--data", n.dataDir)
 			return strings.Contains(out, " nrt ") && strings.Contains(out, " fra ")
 		})
 		queryFromSubnet(t, n.https, japaneseNetwork)
 	}
 	p.awaitText("#dns-sites", `nrt\savailable\s\d+\s2\s100 %`)
-	edge(t, "nodes", "out", "nrt", "--data", fra.data)
+	edge(t, "nodes", "out", "nrt", "--data", fra.dataDir)
 	p.awaitColour("Japan", "fra")
 }

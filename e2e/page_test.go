@@ -99,10 +99,10 @@ func (p *pageTab) awaitText(selector, pattern string) time.Duration {
 
 func (p *pageTab) typeKeys(keys string) { p.must(nil, chromedp.Do(p.ctx, chromedp.KeyEvent(keys))) }
 
-func (p *pageTab) visit(screen string) { p.eval(fmt.Sprintf("location.hash = %q", screen)) }
+func (p *pageTab) openScreen(screen string) { p.eval(fmt.Sprintf("location.hash = %q", screen)) }
 
 // press waits until an element is visible, focuses it and presses Enter.
-func (p *pageTab) press(selector string) {
+func (p *pageTab) focusAndPressEnter(selector string) {
 	p.t.Helper()
 	p.await(fmt.Sprintf("visible(%q)[0]?.focus(), document.activeElement.matches(%[1]q)", selector))
 	p.typeKeys(kb.Enter)
@@ -111,7 +111,7 @@ func (p *pageTab) press(selector string) {
 func (p *pageTab) signIn(token string) {
 	p.awaitText("#login", "Admin token")
 	p.eval(fmt.Sprintf("$('[name=token]').value = %q", token))
-	p.press("[name=token]")
+	p.focusAndPressEnter("[name=token]")
 }
 
 // The steps depend on each other. Durations are logged but not checked.
@@ -185,11 +185,11 @@ func (p *pageTab) testTrafficTotals() {
 }
 
 func (p *pageTab) testMultipleTabs() {
-	writeFile(p.t, filepath.Join(p.nodes[0].data, admin.TokenFile), p.operatorToken)
+	writeFile(p.t, filepath.Join(p.nodes[0].dataDir, admin.TokenFile), p.operatorToken)
 	streams := func(n string) {
 		eventually(p.t, n+" streams are open", func() bool { return strings.Contains(p.nodes[0].metrics(p.t), "\nedge_admin_viewers "+n+"\n") })
 	}
-	p.visit("requests")
+	p.openScreen("requests")
 	streams("2")
 	p.eval("$('[name=path]').value = '/typed'")
 	tab, err := chromedp.CallBrowser(p.ctx, target.CreateTarget, target.CreateTargetParams{URL: "about:blank"}) // in the same window
@@ -206,7 +206,7 @@ func (p *pageTab) testMultipleTabs() {
 
 func (p *pageTab) testEndpointDown() {
 	address := p.secondEndpoint.Listener.Addr().String()
-	p.visit("now")
+	p.openScreen("now")
 	p.secondEndpoint.Close()
 	p.t.Log("shown after", p.awaitText("#problems li:first-child", address+" is down"))
 	p.await("document.title.includes('" + address + " is down')")
@@ -221,21 +221,21 @@ func (p *pageTab) testHostileText() {
 		rawHTTP1(p.t, p.nodes[0].http, "GET "+path+" HTTP/1.1\r\nHost: www.example.com\r\nUser-Agent: "+path+"\r\nReferer: javascript:"+path+"\r\nConnection: close\r\n\r\n")
 	}
 	p.get(p.t, 0, "/bad%FF%FE", "User-Agent: /bad\xff\xfe", "Referer: /bad\xff\xfe") // the unescaped target above was refused
-	p.visit("requests")
+	p.openScreen("requests")
 	p.awaitText("#tail", `400\slocal`)
 	for _, list := range []string{"#tail", "[aria-label='Most requested']", "[aria-label='User agents']", "[aria-label=Referrers]"} {
 		for _, want := range []string{`<img/src=x/onerror=alert\(1\)>"'`, "/longx+…", "/bad%FF%FE"} {
 			p.awaitText(list, want)
 		}
 	}
-	p.visit("url?url=" + url.QueryEscape("http://www.example.com/"+markup))
+	p.openScreen("url?url=" + url.QueryEscape("http://www.example.com/"+markup))
 	p.awaitText("#explanation", "<img")
 	p.await(`!$('img') && !$('a:not([href^="#"])')`)
 }
 
 func (p *pageTab) testLayouts() {
 	for _, screen := range pageScreens {
-		p.visit(screen[0])
+		p.openScreen(screen[0])
 		p.awaitText(screen[1], ".")
 		for _, size := range [][2]int64{{390, 1}, {720, 2}, {1440, 1}} { // the second is 1440 px at 200 % zoom
 			p.must(nil, chromedp.Do(p.ctx, chromedp.EmulateViewport(size[0], 900, chromedp.EmulateScale(float64(size[1])))))
@@ -251,7 +251,7 @@ func (p *pageTab) testLayouts() {
 func (p *pageTab) testKeyboardNavigation() {
 	p.eval("addEventListener('focusin', (e) => { e.target.reached = true; })")
 	for _, screen := range pageScreens {
-		p.visit(screen[0])
+		p.openScreen(screen[0])
 		p.awaitText(screen[1], ".")
 		p.eval("$('.skip').focus()")
 		eventuallyWithin(p.t, 4*waitTimeout, "Tab reaches all of "+screen[0], func() bool {
@@ -259,9 +259,9 @@ func (p *pageTab) testKeyboardNavigation() {
 			return p.eval(`visible('a, button, input, select, textarea, [tabindex="0"]').every((e) => e.reached)`) == "true"
 		})
 	}
-	p.press("nav [href='#now']")
+	p.focusAndPressEnter("nav [href='#now']")
 	for plot, want := range map[string]string{"#traffic": `at \d\d:`, "#times": "up to 100 µs"} {
-		p.press(plot)
+		p.focusAndPressEnter(plot)
 		p.typeKeys(kb.ArrowRight)
 		p.awaitText(plot+" [aria-live]", want)
 	}
@@ -270,9 +270,9 @@ func (p *pageTab) testKeyboardNavigation() {
 	p.eval("document.activeElement.select()") // chromedp types the slash even if the page prevents it
 	p.typeKeys("http://www.example.com/cart" + kb.Enter)
 	p.awaitText("#explanation", "origin says private")
-	p.press("#explanation [href^='#requests']")
+	p.focusAndPressEnter("#explanation [href^='#requests']")
 	p.await("visible('#tail button').length === 1")
-	p.press("#tail button")
+	p.focusAndPressEnter("#tail button")
 	p.awaitText("#tail .facts", `Try \d\s+127\S+ 200`)
 }
 
@@ -291,7 +291,7 @@ func (p *pageTab) checkHeap(seconds int) {
 		return slices.Min(sizes)
 	}
 	for i, screen := range []string{"now", "requests"} {
-		p.visit(screen)
+		p.openScreen(screen)
 		p.await(fmt.Sprintf("taps.size === %d && [...taps].every((tap) => tap.events.length === 3)", i+1))
 		warm := after(100)
 		end := after(seconds)
@@ -303,45 +303,45 @@ func (p *pageTab) checkHeap(seconds int) {
 }
 
 func (p *pageTab) testNodeControls() {
-	p.visit("nodes")
+	p.openScreen("nodes")
 	p.awaitText("#node-list", `hosts (\w{8}), loaded[^]*hosts \1, loaded[^]*hosts \1, loaded`)
-	p.press("[data-action=takeOut][value=b]")
-	p.press("[data-action=drain]")
+	p.focusAndPressEnter("[data-action=takeOut][value=b]")
+	p.focusAndPressEnter("[data-action=drain]")
 	p.awaitText("#node-list", `draining[^]*out of DNS`)
-	p.press("[data-action=putIn]")
-	p.press("[data-action=undrain]")
+	p.focusAndPressEnter("[data-action=putIn]")
+	p.focusAndPressEnter("[data-action=undrain]")
 	p.await("!/draining|out of DNS/.test(text('#node-list'))")
 }
 
 func (p *pageTab) testServerErrors() {
-	p.visit("now")
+	p.openScreen("now")
 	p.get(p.t, 1, "/dead")
 	p.await("$('#traffic path.failed')?.getBBox().height > 0")
 	p.awaitText("#traffic", "errors")
-	p.visit("requests")
+	p.openScreen("requests")
 	p.awaitText("main", `502\serror`)
 }
 
 func (p *pageTab) testWithoutDNS() {
-	p.visit("dns")
+	p.openScreen("dns")
 	p.awaitText("#notice", "does not serve DNS")
 	p.await("!visible('#locate, #world').length")
 }
 
 func (p *pageTab) testPurges() {
 	purge := func(prefix, want string) {
-		p.visit("purge")
+		p.openScreen("purge")
 		p.awaitText("#purge-form", "Preview")
 		p.eval("$('[name=kind]').value = 'prefixes', $('[name=targets]').value = '" + prefix + "'")
-		p.press("#purge-form > button")
-		p.press("[data-action=purge]")
+		p.focusAndPressEnter("#purge-form > button")
+		p.focusAndPressEnter("[data-action=purge]")
 		p.awaitText("#receipt", prefix+want)
 	}
 	purge("www.example.com/a", `[^]*a\sapplied[^]*b\sapplied[^]*c\sapplied`)
 	if status := p.get(p.t, 1, "/a/page").Get("Cache-Status"); strings.Contains(status, "; hit") {
 		p.t.Errorf("after the purge: %s", status)
 	}
-	p.visit("now")
+	p.openScreen("now")
 	p.nodes[2].kill()
 	p.t.Log("silent after", p.awaitText("#node-traffic", `a\sserving[^]*b\sserving[^]*c\ssilent`))
 	p.awaitText("#problems", "Node c is unreachable")
@@ -349,23 +349,23 @@ func (p *pageTab) testPurges() {
 }
 
 func (p *pageTab) testReadOnlyToken() {
-	p.press("[data-action=signOut]")
-	p.visit("now")
+	p.focusAndPressEnter("[data-action=signOut]")
+	p.openScreen("now")
 	p.signIn(p.readOnlyToken)
 	const hint = `" to its scopes at \S+edge.yaml:7`
 	p.awaitText("#missed", `add "requests`+hint)
-	p.visit("requests")
+	p.openScreen("requests")
 	p.awaitText("#notice", `add "requests`+hint)
 	p.await("!document.body.textContent.includes('example.com/')")
-	p.visit("purge")
+	p.openScreen("purge")
 	p.awaitText("#notice", `add "purge`+hint)
 	p.await("!visible('#purge-form').length")
 	if status := p.eval("fetch('v1/tail', {headers: {Authorization: 'Bearer ' + sessionStorage.token}}).then((r) => r.status)"); status != "403" {
 		p.t.Errorf("the tail: %s", status)
 	}
-	p.visit("nodes")
+	p.openScreen("nodes")
 	p.awaitText("#node-list", `add "drain`+hint)
-	p.edge(p.t, 0, "token", "revoke", "reader")
+	p.runEdge(p.t, 0, "token", "revoke", "reader")
 	p.t.Log("signed out after", p.awaitText("#login-error", "revoked"))
 	p.await("!$('table') && !$('#live').textContent && !sessionStorage.length")
 }
@@ -388,7 +388,7 @@ func (p *pageTab) testSecurityPolicy() {
 			p.t.Errorf("a request to %s", line)
 		}
 	}
-	audit, err := os.ReadFile(filepath.Join(p.nodes[0].data, admin.AuditFile))
+	audit, err := os.ReadFile(filepath.Join(p.nodes[0].dataDir, admin.AuditFile))
 	p.must(nil, err)
 	if strings.Contains(p.requests.String()+string(audit), p.operatorToken) || p.eval("document.cookie + localStorage.length") != "0" {
 		p.t.Error("the token is in a URL, the audit log, a cookie or localStorage")

@@ -18,7 +18,7 @@ func startThreeNodes(t *testing.T, site string) []*member {
 	for _, m := range all {
 		settings, _, _ := strings.Cut(readText(t, m.file), "origins:")
 		writeFile(t, m.file, settings+site)
-		edge(t, "reload", "--data", m.data)
+		edge(t, "reload", "--data", m.dataDir)
 	}
 	eventually(t, "the nodes are connected", func() bool { return allConnected(t, all...) })
 	for _, m := range all {

@@ -87,9 +87,9 @@ func (n *node) visit(t *testing.T, path string, header http.Header) {
 
 // shell runs a script whose edge commands use this node. It checks the exit code and returns the
 // output.
-func (n *node) shell(t *testing.T, code int, script string) string {
+func (n *node) runScript(t *testing.T, code int, script string) string {
 	t.Helper()
-	out, errs, got := run(t, "env", "PATH="+binDir+":"+os.Getenv("PATH"), "EDGE_DATA="+n.data, "sh", "-c", script)
+	out, errs, got := run(t, "env", "PATH="+binDir+":"+os.Getenv("PATH"), "EDGE_DATA="+n.dataDir, "sh", "-c", script)
 	if got != code {
 		t.Errorf("%s: exit code %d, want %d\n%s%s", script, got, code, out, errs)
 	}
@@ -106,22 +106,22 @@ admin: {listen: "{admin}"}
 origins: {o: {url: "`+o.url+`"}}
 hosts: [{names: [www.example.com], origin: o}]`)
 	documented := readManual(t).take(t, "preload.md", "edge preload")
-	wantAll(t, n.shell(t, 0, documented), `30 of 30 +30 +0 +0 +30`)
-	wantAll(t, n.shell(t, 0, documented), `30 of 30 +0 +30 +0 +0`)
+	wantAll(t, n.runScript(t, 0, documented), `30 of 30 +30 +0 +0 +30`)
+	wantAll(t, n.runScript(t, 0, documented), `30 of 30 +0 +30 +0 +0`)
 	n.visit(t, "/7", nil)
 	o.wantRequests(t, preloadedPages)
 
-	wantAll(t, n.shell(t, 1, `printf 'http://www.example.com/a,b\r\n# note\r\nhttp://www.example.com/cart' | edge preload - -H 'Accept-Language: de,en'`),
+	wantAll(t, n.runScript(t, 1, `printf 'http://www.example.com/a,b\r\n# note\r\nhttp://www.example.com/cart' | edge preload - -H 'Accept-Language: de,en'`),
 		`2 of 2 +1 +0 +1`, "failed: http://www.example.com/cart: not cacheable: private")
 	n.visit(t, "/a,b", http.Header{"Accept-Language": {"de,en"}})
-	wantAll(t, n.shell(t, 1, "edge preload "+o.url), "this host is not served here")
-	wantAll(t, n.shell(t, 2, `printf '\n/a' | edge preload -`), "standard input:2: not an absolute")
+	wantAll(t, n.runScript(t, 1, "edge preload "+o.url), "this host is not served here")
+	wantAll(t, n.runScript(t, 2, `printf '\n/a' | edge preload -`), "standard input:2: not an absolute")
 	o.wantRequests(t, 2)
 
 	const film = "edge preload --playlist http://www.example.com/film.m3u8"
-	wantAll(t, n.shell(t, 1, film+" --max-bytes 3MiB"), "stopped: byte limit of 3MiB reached")
-	n.shell(t, 0, film)
-	wantAll(t, n.shell(t, 0, film), `2 of 2 +0 +2 +0`)
+	wantAll(t, n.runScript(t, 1, film+" --max-bytes 3MiB"), "stopped: byte limit of 3MiB reached")
+	n.runScript(t, 0, film)
+	wantAll(t, n.runScript(t, 0, film), `2 of 2 +0 +2 +0`)
 	o.requests.Store(0)
 	n.visit(t, "/film.mp4", nil)
 	o.wantRequests(t, 0)
@@ -130,7 +130,7 @@ hosts: [{names: [www.example.com], origin: o}]`)
 		"canceled":              func(p *process) { p.signal(t, os.Interrupt) },
 		"run the preload again": func(*process) { n.signal(t, os.Interrupt); n.wait(t); n.start(t) },
 	} {
-		slow := start(t, filepath.Join(binDir, "edge"), "preload", "--data", n.data, "--sitemap", "http://www.example.com/sitemap.xml", "--rate", "0.01")
+		slow := start(t, filepath.Join(binDir, "edge"), "preload", "--data", n.dataDir, "--sitemap", "http://www.example.com/sitemap.xml", "--rate", "0.01")
 		eventually(t, "the preload runs", func() bool { return metricSum(t, n, "edge_preload_jobs") == 1 })
 		if interrupt(slow); slow.wait(t) != 1 || metricSum(t, n, "edge_preload_jobs") != 0 {
 			t.Errorf("%s: exit code %d, or the job goes on", want, slow.wait(t))
@@ -159,7 +159,7 @@ hosts: [{names: [www.example.com], origin: o, routes: [{path: /unshared, cache: 
 	}
 	ams, fra := nodes[0], nodes[1:]
 	eventually(t, "all know each other", func() bool {
-		return strings.Count(ams.shell(t, 0, "edge nodes --json"), `"serving"`) == 3 && metricSum(t, fra[0], "edge_peer_owners")+metricSum(t, fra[1], "edge_peer_owners") == 4
+		return strings.Count(ams.runScript(t, 0, "edge nodes --json"), `"serving"`) == 3 && metricSum(t, fra[0], "edge_peer_owners")+metricSum(t, fra[1], "edge_peer_owners") == 4
 	})
 	// A node learns about owners and other nodes' purges shortly after it learns the membership.
 	fresh := 0
@@ -170,7 +170,7 @@ hosts: [{names: [www.example.com], origin: o, routes: [{path: /unshared, cache: 
 			fresh++
 			urls += fmt.Sprint(" http://www.example.com/0?", fresh)
 		}
-		ams.shell(t, 0, "edge preload --site fra"+urls)
+		ams.runScript(t, 0, "edge preload --site fra"+urls)
 		first, second = metricSum(t, fra[0], stored)-first, metricSum(t, fra[1], stored)-second
 		return first > 0 && second > 0 && first+second == 8
 	})
@@ -185,22 +185,22 @@ hosts: [{names: [www.example.com], origin: o, routes: [{path: /unshared, cache: 
 	o.requests.Store(0)
 
 	const sitemap = "edge preload --sitemap http://www.example.com/sitemap.xml"
-	wantAll(t, ams.shell(t, 0, sitemap+" --site fra"), `fra +30 of 30 +30 +0 +0 +30`)
+	wantAll(t, ams.runScript(t, 0, sitemap+" --site fra"), `fra +30 of 30 +30 +0 +0 +30`)
 	o.wantRequests(t, preloadedPages)
 	if metricSum(t, ams, "edge_cache_stored_total")+metricSum(t, fra[0], "edge_peer_served_total")+metricSum(t, fra[1], "edge_peer_served_total") != served {
 		t.Error("a node other than the owner fetched")
 	}
 	var receipt preload.Receipt
-	if err := json.NewDecoder(strings.NewReader(edge(t, append(strings.Fields(sitemap)[1:], "--json", "--data", ams.data)...))).Decode(&receipt); err != nil ||
+	if err := json.NewDecoder(strings.NewReader(edge(t, append(strings.Fields(sitemap)[1:], "--json", "--data", ams.dataDir)...))).Decode(&receipt); err != nil ||
 		fmt.Sprint(receipt.Sites) != "[{ams 30 0 0 30720 } {fra 0 30 0 0 }]" {
 		t.Errorf("%+v, %v", receipt, err)
 	}
-	ams.shell(t, 0, "edge preload http://www.example.com/unshared")
+	ams.runScript(t, 0, "edge preload http://www.example.com/unshared")
 	o.wantRequests(t, preloadedPages+3)
 
 	const film = "edge preload --site fra http://www.example.com/film.mp4"
-	wantAll(t, ams.shell(t, 1, film+"?other --max-bytes 2MiB"), "stopped in fra: byte limit")
-	ams.shell(t, 0, film)
+	wantAll(t, ams.runScript(t, 1, film+"?other --max-bytes 2MiB"), "stopped in fra: byte limit")
+	ams.runScript(t, 0, film)
 	o.requests.Store(0)
 	for _, n := range fra {
 		n.visit(t, "/film.mp4", nil)
@@ -213,5 +213,5 @@ hosts: [{names: [www.example.com], origin: o, routes: [{path: /unshared, cache: 
 
 	fra[0].kill()
 	fra[1].kill()
-	wantAll(t, ams.shell(t, 1, sitemap), `ams +30 of 30`, "stopped in fra: no node of this PoP is available")
+	wantAll(t, ams.runScript(t, 1, sitemap), `ams +30 of 30`, "stopped in fra: no node of this PoP is available")
 }

@@ -19,12 +19,12 @@ const previewToken = "edge_the-token-of-the-preview-job-0123456789abcdef"
 
 // startPreviewCDN starts two nodes with the guide's host entry, followed by more.
 func startPreviewCDN(t *testing.T, more string) (a, b *member) {
-	c := &siteCDN{file: strings.Replace(publishedConfig, `"{admin}"`, fmt.Sprintf(
+	c := &siteCDN{baseConfig: strings.Replace(publishedConfig, `"{admin}"`, fmt.Sprintf(
 		`"{admin}", tokens: [{name: ci, sha256: "%x", scopes: ["publish:previews"], hosts: ["*.example.com"]}, {name: ops, sha256: "%x", scopes: [publish, read]}]`,
 		sha256.Sum256([]byte(previewToken)), sha256.Sum256([]byte(previewToken+"-ops"))), 1), hosts: yamlFromGuide(t, "previews.md", "previews: true") + more}
-	a, b = c.add(t), c.add(t)
+	a, b = c.addNode(t), c.addNode(t)
 	for _, m := range c.nodes {
-		noError(t, os.WriteFile(filepath.Join(m.data, "admin.token"), []byte(previewToken+"-ops"), 0o600))
+		noError(t, os.WriteFile(filepath.Join(m.dataDir, "admin.token"), []byte(previewToken+"-ops"), 0o600))
 	}
 	c.awaitMembership(t)
 	return a, b

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	miss = `edge; fwd=uri-miss; ttl=\d+; stored`
-	hit  = `edge; hit; ttl=\d+`
+	missPattern = `edge; fwd=uri-miss; ttl=\d+; stored`
+	hitPattern  = `edge; hit; ttl=\d+`
 	// missMaybeStale matches a miss whose response may already be stale when it is sent.
 	missMaybeStale = `edge; fwd=uri-miss; ttl=-?\d+; stored`
 )
@@ -30,7 +30,7 @@ func TestServeWithFlagsOnly(t *testing.T) {
 		{"h1 over TLS", "HTTP/1.1 200 OK", []string{"--http1.1", "--cacert", n.caFile(), "https://" + n.https + "/?h1s"}},
 		{"h2", "HTTP/2 200", []string{"--http2", "--cacert", n.caFile(), "https://" + n.https + "/?h2"}},
 	} {
-		for _, cacheStatus := range []string{miss, hit} {
+		for _, cacheStatus := range []string{missPattern, hitPattern} {
 			stdout, stderr, code := run(t, "curl", append([]string{"-sSi", "--max-time", "20"}, tt.args...)...)
 			if code != 0 {
 				t.Fatalf("%s: curl: exit code %d: %s", tt.name, code, stderr)
@@ -44,10 +44,10 @@ func TestServeWithFlagsOnly(t *testing.T) {
 			}
 		}
 	}
-	report := edge(t, "get", "--http3", "--repeat", "2", "--data", n.data, "https://"+n.https+"/?h3")
+	report := edge(t, "get", "--http3", "--repeat", "2", "--data", n.dataDir, "https://"+n.https+"/?h3")
 	for _, want := range []string{
-		`1\. 200 OK, HTTP/3\.0, [^\n]*\n[^\n]*\n   Cache-Status: ` + miss + `\n     edge had no cached response for this URL and contacted the origin`,
-		`2\. 200 OK, HTTP/3\.0, [^\n]*\n[^\n]*\n   Cache-Status: ` + hit + `\n     edge served it from the cache`,
+		`1\. 200 OK, HTTP/3\.0, [^\n]*\n[^\n]*\n   Cache-Status: ` + missPattern + `\n     edge had no cached response for this URL and contacted the origin`,
+		`2\. 200 OK, HTTP/3\.0, [^\n]*\n[^\n]*\n   Cache-Status: ` + hitPattern + `\n     edge served it from the cache`,
 	} {
 		if !regexp.MustCompile(want).MatchString(report) {
 			t.Errorf("edge get --http3 does not say %q:\n%s", want, report)
@@ -61,20 +61,20 @@ func TestProtocolsShareOneCache(t *testing.T) {
 	n := startEdge(t, o)
 	for i, protocol := range protocols {
 		resp := newClient(t, n, protocol).get(t, scriptedResponseTarget("body", "shared", "header", "Cache-Control:max-age=60"), "X-From", protocol)
-		want := hit
+		want := hitPattern
 		if i == 0 {
-			want = miss
+			want = missPattern
 		}
 		// The scheme is part of the cache key, and h1 used plain HTTP.
 		if protocol == "h2" {
-			want = miss
+			want = missPattern
 		}
 		resp.want(t, 200, want)
 		if resp.body != "shared" {
 			t.Errorf("%s: body %q", protocol, resp.body)
 		}
 	}
-	if got := o.requests(t, "/_origin/respond"); got != 2 {
+	if got := o.requestCount(t, "/_origin/respond"); got != 2 {
 		t.Errorf("the origin saw %d requests, want one for each scheme", got)
 	}
 }
@@ -171,13 +171,13 @@ func TestTruncatedBodyAbortsResponse(t *testing.T) {
 		for _, protocol := range protocols {
 			c := newClient(t, n, protocol)
 			target := scriptedResponseTarget(append([]string{"size", "300kB", "truncate", "200kB", "chunks", "3", "for", protocol, "header", "Cache-Control:max-age=60"}, how...)...)
-			before := o.requests(t, "/_origin/respond")
+			before := o.requestCount(t, "/_origin/respond")
 			for range 2 {
 				if a, err := c.tryDo(c.request(t, "GET", target, nil)); err == nil && a.StatusCode < 500 {
 					t.Errorf("%s %v: ended cleanly: status %d, %d bytes, %s", protocol, how, a.StatusCode, len(a.body), a.Header.Get("Cache-Status"))
 				}
 			}
-			if got := o.requests(t, "/_origin/respond") - before; got < 2 {
+			if got := o.requestCount(t, "/_origin/respond") - before; got < 2 {
 				t.Errorf("%s %v: %d requests reached the origin for two fetches: a cut body was stored", protocol, how, got)
 			}
 		}
@@ -191,7 +191,7 @@ func TestRanges(t *testing.T) {
 	for _, protocol := range protocols {
 		c := newClient(t, n, protocol)
 		target := "/video/1MB.bin?" + protocol
-		c.get(t, target).want(t, 200, miss)
+		c.get(t, target).want(t, 200, missPattern)
 		for _, tt := range []struct{ field, contentRange, body string }{
 			{"bytes=0-99", "bytes 0-99/1000000", string(whole[:100])},
 			{"bytes=999990-", "bytes 999990-999999/1000000", string(whole[999990:])},
@@ -199,13 +199,13 @@ func TestRanges(t *testing.T) {
 			{"bytes=300000-700000", "bytes 300000-700000/1000000", string(whole[300000:700001])},
 		} {
 			a := c.get(t, target, "Range", tt.field)
-			a.want(t, 206, hit)
+			a.want(t, 206, hitPattern)
 			if got := a.Header.Get("Content-Range"); got != tt.contentRange || a.body != tt.body {
 				t.Errorf("%s %s: Content-Range %q, %d bytes, right %t", protocol, tt.field, got, len(a.body), a.body == tt.body)
 			}
 		}
 		unsatisfiable := c.get(t, target, "Range", "bytes=1000000-")
-		unsatisfiable.want(t, 416, hit)
+		unsatisfiable.want(t, 416, hitPattern)
 		if got := unsatisfiable.Header.Get("Content-Range"); got != "bytes */1000000" {
 			t.Errorf("%s: 416 with Content-Range %q", protocol, got)
 		}

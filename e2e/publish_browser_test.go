@@ -36,7 +36,7 @@ func TestPublishUnderChromium(t *testing.T) {
 
 	var expect func(string) string
 	for version := 1; version <= versions; version++ {
-		out := p.command(t, version%3, "publish", filepath.Join(project, "dist", strconv.Itoa(version)), "--host", "www.cdn.example")
+		out := p.runEdge(t, version%3, "publish", filepath.Join(project, "dist", strconv.Itoa(version)), "--host", "www.cdn.example")
 		wantAll(t, out, "fra-1 +applied", "iad-1 +applied", "nrt-1 +applied")
 		if version == 1 {
 			expect = startVisitor(t, p.clients[0], versions)

@@ -14,19 +14,19 @@ import (
 
 // siteCDN is a cluster that serves a published site.
 type siteCDN struct {
-	nodes   []*member
-	seed    string
-	file    string        // base configuration; "" means publishedConfig
-	delay   time.Duration // one way, between nodes
-	program string        // binary for new nodes; "" means this build
-	hosts   string        // "" means publishedHosts
+	nodes       []*member
+	seed        string
+	baseConfig  string        // base configuration; "" means publishedConfig
+	oneWayDelay time.Duration // one way, between nodes
+	program     string        // binary for new nodes; "" means this build
+	hosts       string        // "" means publishedHosts
 }
 
 func startSiteCDN(t *testing.T, size int, delay time.Duration) *siteCDN {
 	t.Helper()
-	c := &siteCDN{delay: delay}
+	c := &siteCDN{oneWayDelay: delay}
 	for range size {
-		c.add(t)
+		c.addNode(t)
 	}
 	c.awaitMembership(t)
 	return c
@@ -37,7 +37,7 @@ func (c *siteCDN) awaitMembership(t *testing.T) {
 	eventuallyWithin(t, 3*waitTimeout, "all nodes know each other", func() bool { return allConnected(t, c.nodes...) })
 }
 
-func (c *siteCDN) add(t *testing.T) *member {
+func (c *siteCDN) addNode(t *testing.T) *member {
 	t.Helper()
 	m := &member{node: newNode(t), name: string(rune('a' + len(c.nodes)))}
 	m.program = cmp.Or(c.program, m.program)
@@ -47,7 +47,7 @@ func (c *siteCDN) add(t *testing.T) *member {
 		c.seed = advertise
 	}
 	m.file = filepath.Join(t.TempDir(), "edge.yaml")
-	writeFile(t, m.file, m.expand(cmp.Or(c.file, publishedConfig)+cmp.Or(c.hosts, publishedHosts))+fmt.Sprintf(
+	writeFile(t, m.file, m.expandPlaceholders(cmp.Or(c.baseConfig, publishedConfig)+cmp.Or(c.hosts, publishedHosts))+fmt.Sprintf(
 		"node: %s\npublish: {keep: 20}\ncluster: {listen: %q, advertise: %q, seeds: [%q], preset: local, secrets: [the secret of all nodes]}\n",
 		m.name, listen, advertise, c.seed))
 	m.args = []string{"serve", "--config", m.file}
@@ -60,10 +60,10 @@ func (c *siteCDN) add(t *testing.T) *member {
 // delay, it returns the address itself.
 func (c *siteCDN) delayedAddress(t *testing.T, to string) string {
 	t.Helper()
-	if c.delay == 0 {
+	if c.oneWayDelay == 0 {
 		return to
 	}
-	r, err := network.Listen(freeAddress(t), to, network.Conditions{Delay: c.delay})
+	r, err := network.Listen(freeAddress(t), to, network.Conditions{Delay: c.oneWayDelay})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -83,7 +83,7 @@ func (c *siteCDN) wantPages(t *testing.T, pairs ...string) {
 }
 
 func (m *member) publishedHeadJSON() string {
-	text, _ := os.ReadFile(filepath.Join(m.data, "publish", "*", "head.json"))
+	text, _ := os.ReadFile(filepath.Join(m.dataDir, "publish", "*", "head.json"))
 	return string(text)
 }
 
@@ -91,9 +91,9 @@ func (m *member) publishedHeadJSON() string {
 func (m *member) startStandaloneCopy(t *testing.T) *node {
 	t.Helper()
 	n := newNode(t)
-	mustRun(t, "cp", "-al", filepath.Join(m.data, "publish"), n.data)
+	mustRun(t, "cp", "-al", filepath.Join(m.dataDir, "publish"), n.dataDir)
 	file := filepath.Join(t.TempDir(), "edge.yaml")
-	writeFile(t, file, n.expand(publishedConfig+publishedHosts))
+	writeFile(t, file, n.expandPlaceholders(publishedConfig+publishedHosts))
 	n.args = []string{"serve", "--config", file}
 	n.start(t)
 	return n
@@ -116,7 +116,7 @@ func TestPublishToOfflineAndNewNodes(t *testing.T) {
 	cdn.wantPages(t, "/secret.pdf", "404")
 
 	c.start(t)
-	d := cdn.add(t)
+	d := cdn.addNode(t)
 	d.awaitServing(t) // from now on, DNS would send clients to it
 	d.wantPages(t, "/", "200 three", "/3.js", "200 js")
 	for _, m := range []*member{c, d} {
@@ -131,7 +131,7 @@ func TestPublishWithAFullDisk(t *testing.T) {
 	t.Parallel()
 	cdn := startSiteCDN(t, 3, 0)
 	a, c := cdn.nodes[0], cdn.nodes[2]
-	mountTmpfs(t, filepath.Join(c.data, "publish"))
+	mountTmpfs(t, filepath.Join(c.dataDir, "publish"))
 	a.publish(t, 0, siteDir(t, "index.html", "one"))
 	large := siteDir(t, "index.html", "two", "large.bin", strings.Repeat("x", 8<<20))
 	wantAll(t, a.publish(t, 1, large), `version \w+ stays live: node c: the disk is full`, "--without c")
@@ -139,17 +139,17 @@ func TestPublishWithAFullDisk(t *testing.T) {
 	cdn.wantPages(t, "/", "200 one", "/large.bin", "404")
 
 	wantAll(t, a.publish(t, 0, large, "--without", "c"), "b +applied", "c +away")
-	wantAll(t, edge(t, "nodes", "--data", a.data), `(?m)^c .* out`)
+	wantAll(t, edge(t, "nodes", "--data", a.dataDir), `(?m)^c .* out`)
 	cdn.wantPages(t, "/", "200 two", "/large.bin", "200 xxx") // c reads from its peers
 	eventually(t, "c reports its disk", func() bool {
-		out, _, _ := run(t, c.program, "status", "--data", c.data)
+		out, _, _ := run(t, c.program, "status", "--data", c.dataDir)
 		return strings.Contains(out, "is incomplete: the disk is full")
 	})
 	if status := c.statusText(t); strings.Contains(status, "the node is not ready") {
 		t.Errorf("a running node has stopped being ready:\n%s", status)
 	}
 	c.kill()
-	c.process = startWithFiles(t, c.dir, c.files, c.program, c.args...) // start would wait for readiness
+	c.process = startWithFiles(t, c.dir, c.inheritedFiles, c.program, c.args...) // start would wait for readiness
 	eventually(t, "c waits for room after a restart", func() bool {
 		return strings.Contains(c.statusText(t), "the node is not ready: copying the published site *: the disk is full")
 	})
@@ -194,7 +194,7 @@ func TestPublishKilledAtEachStep(t *testing.T) {
 	a, b := cdn.nodes[0], cdn.nodes[1]
 	grows := func(m *member, pattern string, by int) func() bool {
 		count := func() int {
-			names, _ := filepath.Glob(filepath.Join(m.data, "publish", "*", "blobs", pattern))
+			names, _ := filepath.Glob(filepath.Join(m.dataDir, "publish", "*", "blobs", pattern))
 			return len(names)
 		}
 		before := count()

@@ -9,7 +9,7 @@ import (
 
 func (n *node) statusText(t *testing.T) string {
 	t.Helper()
-	stdout, stderr, _ := run(t, n.program, "status", "--data", n.data)
+	stdout, stderr, _ := run(t, n.program, "status", "--data", n.dataDir)
 	return stdout + stderr
 }
 
@@ -23,8 +23,8 @@ func (c *siteCDN) publishDivergentVersions(t *testing.T, a, b *member) {
 	alone := b.startStandaloneCopy(t)
 	alone.publish(t, 0, siteDir(t, "index.html", "from b"))
 	alone.kill()
-	mustRun(t, "rm", "-r", filepath.Join(b.data, "publish"))
-	mustRun(t, "mv", filepath.Join(alone.data, "publish"), b.data)
+	mustRun(t, "rm", "-r", filepath.Join(b.dataDir, "publish"))
+	mustRun(t, "mv", filepath.Join(alone.dataDir, "publish"), b.dataDir)
 	a.start(t)
 	b.start(t)
 	c.awaitSameState(t)
@@ -48,17 +48,17 @@ func TestPublishWarnsOfTheLastCopy(t *testing.T) {
 	cdn := startSiteCDN(t, 2, 0)
 	a, b := cdn.nodes[0], cdn.nodes[1]
 	a.publish(t, 0, siteDir(t, "index.html", "one"))
-	if out := edge(t, "drain", "--data", b.data); strings.Contains(out, "warning") {
+	if out := edge(t, "drain", "--data", b.dataDir); strings.Contains(out, "warning") {
 		t.Errorf("with two copies: %s", out)
 	}
 	b.kill()
-	wantAll(t, edge(t, "drain", "--data", a.data), "warning: this node has the last copy")
+	wantAll(t, edge(t, "drain", "--data", a.dataDir), "warning: this node has the last copy")
 }
 
 func TestPublishRollsBackAndForgetsOnAFullDisk(t *testing.T) {
 	t.Parallel()
 	n, _ := startConfigured(t, publishedConfig+publishedHosts)
-	dir := filepath.Join(n.data, "publish")
+	dir := filepath.Join(n.dataDir, "publish")
 	mountTmpfs(t, dir)
 	n.publish(t, 0, siteDir(t, "index.html", "one"))
 	n.publish(t, 0, siteDir(t, "index.html", "two", "2.js", "js"))
@@ -81,7 +81,7 @@ func TestPublishWithTheSecondRelease(t *testing.T) {
 	t.Parallel()
 	old, current := releasedEdge(t, secondRelease), newNode(t).program
 	cdn := &siteCDN{program: old}
-	a, b, c := cdn.add(t), cdn.add(t), cdn.add(t)
+	a, b, c := cdn.addNode(t), cdn.addNode(t), cdn.addNode(t)
 	cdn.awaitMembership(t)
 	restartAs := func(m *member, program string) {
 		m.kill()
@@ -97,10 +97,10 @@ func TestPublishWithTheSecondRelease(t *testing.T) {
 	copied.wantPages(t, "/", "200 one")
 
 	restartAs(a, current)
-	if out := edge(t, "drain", "--data", a.data); strings.Contains(out, "warning") {
+	if out := edge(t, "drain", "--data", a.dataDir); strings.Contains(out, "warning") {
 		t.Errorf("with copies on older nodes: %s", out)
 	}
-	edge(t, "undrain", "--data", a.data)
+	edge(t, "undrain", "--data", a.dataDir)
 	for _, pair := range [][2]*member{{a, c}, {c, a}} {
 		wantAll(t, pair[0].publish(t, 0, siteDir(t, "index.html", "three", "3.js", "js")), "a +applied", "b +applied", "c +applied")
 		cdn.wantPages(t, "/", "200 three")

@@ -9,7 +9,7 @@ import (
 // reloadSite reloads the node with a new hosts section, and waits until path returns status.
 func (n *node) reloadSite(t *testing.T, file, hosts, path, status string) {
 	t.Helper()
-	writeFile(t, file, n.expand(publishedConfig+hosts))
+	writeFile(t, file, n.expandPlaceholders(publishedConfig+hosts))
 	noError(t, n.cmd.Process.Signal(syscall.SIGHUP))
 	eventually(t, "the reload", func() bool { return strings.HasPrefix(n.statusAndBody(t, path), status) })
 }

@@ -35,7 +35,7 @@ func siteDir(t *testing.T, files ...string) string {
 }
 
 func (n *node) publishArgs(args ...string) []string {
-	return append([]string{"publish", "--data", n.data, "--host", "www.example.com"}, args...)
+	return append([]string{"publish", "--data", n.dataDir, "--host", "www.example.com"}, args...)
 }
 
 // publish runs edge publish, checks its exit code and returns all its output.
@@ -76,8 +76,8 @@ func TestPublishAsDocumented(t *testing.T) {
 		t.Helper()
 		cmd := exec.Command("sh", "-ec", strings.ReplaceAll(script, "127.0.0.1:8081", n.admin))
 		cmd.Dir = filepath.Dir(dist)
-		cmd.Env = append(os.Environ(), "PATH="+binDir+":"+os.Getenv("PATH"), "EDGE_DATA="+n.data,
-			"EDGE_TOKEN="+strings.TrimSpace(readText(t, filepath.Join(n.data, "admin.token"))))
+		cmd.Env = append(os.Environ(), "PATH="+binDir+":"+os.Getenv("PATH"), "EDGE_DATA="+n.dataDir,
+			"EDGE_TOKEN="+strings.TrimSpace(readText(t, filepath.Join(n.dataDir, "admin.token"))))
 		out, err := cmd.CombinedOutput()
 		if err != nil {
 			t.Fatalf("%s: %v\n%s", script, err, out)
@@ -119,7 +119,7 @@ func TestPublishAsDocumented(t *testing.T) {
 	wantAll(t, n.publish(t, 0, "--restore", backup), live)
 	n.wantPages(t, "/route", "200 one", "/.well-known/x", "200 known")
 
-	writeFile(t, filepath.Join(n.data, "publish", "www.example.com", "blobs", fmt.Sprintf("%x", sha256.Sum256([]byte("old")))), "bad")
+	writeFile(t, filepath.Join(n.dataDir, "publish", "www.example.com", "blobs", fmt.Sprintf("%x", sha256.Sum256([]byte("old")))), "bad")
 	wantAll(t, n.publish(t, 1, "--export", backup), "the export is incomplete")
 	n.publish(t, 0, "--restore", backup)
 	n.wantPages(t, "/old", "200 old")
@@ -171,7 +171,7 @@ hosts:
 	// responses from other origins.
 	c, api := newClient(t, n, "h1"), scriptedResponseTarget("header", "Cache-Control:max-age=600")
 	writeFile(t, file, readText(t, file)+"publish: {keep: 2}\n")
-	edge(t, "reload", "--data", n.data)
+	edge(t, "reload", "--data", n.dataDir)
 	c.get(t, api)
 	n.wantPages(t, "/app.js", "200 0123")
 	n.publish(t, 0, siteDir(t, "app.js", "new"))

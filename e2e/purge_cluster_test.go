@@ -68,7 +68,7 @@ func startClusterOnMachines(t *testing.T, origin string, count int) []*clusterNo
 		n.process = n.machine.start(t, n.program, n.args...)
 	}
 	for _, n := range nodes {
-		eventually(t, n.name+" is ready", func() bool { return n.api(t, "GET", "/v1/status", "", nil) == 200 })
+		eventually(t, n.name+" is ready", func() bool { return n.callAPI(t, "GET", "/v1/status", "", nil) == 200 })
 	}
 	return nodes
 }
@@ -87,7 +87,7 @@ func configureCluster(t *testing.T, nodes []*clusterNode, origin string) {
 			tokens = append(tokens, fmt.Sprintf(`{name: t%d, sha256: %x, scopes: [purge, "purge:all", read]}`, i, sha256.Sum256([]byte(token))))
 		}
 		file := filepath.Join(t.TempDir(), "edge.yaml")
-		writeFile(t, file, n.expand(fmt.Sprintf(`node: %s
+		writeFile(t, file, n.expandPlaceholders(fmt.Sprintf(`node: %s
 data: "{data}"
 server: {http: ["{http}"], https: []}
 admin: {listen: "{admin}", tokens: [%s]}
@@ -127,7 +127,7 @@ func (r *purgeReceipt) stateOf(node string) string {
 
 // api sends a request to the node's admin API and returns the status. It decodes a successful JSON
 // response into result, unless that is nil.
-func (n *clusterNode) api(t *testing.T, method, path, body string, result any) int {
+func (n *clusterNode) callAPI(t *testing.T, method, path, body string, result any) int {
 	t.Helper()
 	status, text := n.adminRequest(t, method, path, body)
 	if result != nil && status != 0 && status < 300 {
@@ -153,7 +153,7 @@ func (n *clusterNode) adminRequest(t *testing.T, method, path, body string) (sta
 	var err error
 	if len(n.tokens) > 0 {
 		token = []byte(n.tokens[int(n.nextToken.Add(1))%len(n.tokens)])
-	} else if token, err = os.ReadFile(filepath.Join(n.data, "admin.token")); err != nil {
+	} else if token, err = os.ReadFile(filepath.Join(n.dataDir, "admin.token")); err != nil {
 		return 0, nil // the node has not started yet
 	}
 	req, err := http.NewRequest(method, "http://"+n.admin+path, strings.NewReader(body))
@@ -178,7 +178,7 @@ func (n *clusterNode) adminRequest(t *testing.T, method, path, body string) (sta
 
 func (n *clusterNode) phase(t *testing.T) string {
 	var status struct{ Phase string }
-	n.api(t, "GET", "/v1/status", "", &status)
+	n.callAPI(t, "GET", "/v1/status", "", &status)
 	return status.Phase
 }
 
@@ -186,9 +186,9 @@ func (n *clusterNode) phase(t *testing.T) string {
 // it is complete.
 func (n *clusterNode) purgeAndWait(t *testing.T, body, timeout string) (r purgeReceipt, complete bool) {
 	t.Helper()
-	status := n.api(t, "POST", "/v1/purges?wait=all&timeout="+timeout, body, &r)
+	status := n.callAPI(t, "POST", "/v1/purges?wait=all&timeout="+timeout, body, &r)
 	if status == 202 {
-		n.api(t, "GET", "/v1/purges/"+r.ID, "", &r)
+		n.callAPI(t, "GET", "/v1/purges/"+r.ID, "", &r)
 	}
 	return r, status == 200
 }
@@ -228,7 +228,7 @@ func TestPurgesSpread(t *testing.T) {
 		// Each node learns the others' log positions from their next report.
 		eventually(t, fmt.Sprintf("n%d says that the purge is everywhere", i), func() bool {
 			var seen purgeReceipt
-			return n.api(t, "GET", "/v1/purges/"+r.ID+"?counts=all", "", &seen) == 200 && seen.Converged && len(seen.Nodes) == 3
+			return n.callAPI(t, "GET", "/v1/purges/"+r.ID+"?counts=all", "", &seen) == 200 && seen.Converged && len(seen.Nodes) == 3
 		})
 	}
 
@@ -244,7 +244,7 @@ func TestPurgesSpread(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 	eventually(t, "the others have it", func() bool {
-		nodes[0].api(t, "GET", "/v1/purges/"+r.ID, "", &r)
+		nodes[0].callAPI(t, "GET", "/v1/purges/"+r.ID, "", &r)
 		return r.stateOf("n1") == "applied" && r.stateOf("n2") == "unreachable"
 	})
 	nodes[2].start(t)
@@ -252,7 +252,7 @@ func TestPurgesSpread(t *testing.T) {
 		t.Errorf("n2 serves what was purged while it was dead (hit %v)", hit)
 	}
 	eventually(t, "it has caught up", func() bool {
-		nodes[1].api(t, "GET", "/v1/purges/"+r.ID, "", &r)
+		nodes[1].callAPI(t, "GET", "/v1/purges/"+r.ID, "", &r)
 		return r.Converged && r.stateOf("n2") == "applied" && nodes[2].phase(t) == "serving"
 	})
 
@@ -269,13 +269,13 @@ func TestPurgesSpread(t *testing.T) {
 	eventually(t, "two of them serve", func() bool { return nodes[0].phase(t) == "serving" && nodes[1].phase(t) == "serving" })
 
 	// A node with a wiped data directory is not mistaken for its former self.
-	nodes[2].data = t.TempDir()
+	nodes[2].dataDir = t.TempDir()
 	config, err := os.ReadFile(nodes[2].args[2])
 	if err != nil {
 		t.Fatal(err)
 	}
 	lines := strings.Split(string(config), "\n")
-	lines[1] = fmt.Sprintf("data: %q", nodes[2].data)
+	lines[1] = fmt.Sprintf("data: %q", nodes[2].dataDir)
 	writeFile(t, nodes[2].args[2], strings.Join(lines, "\n"))
 	nodes[2].start(t)
 	eventually(t, "a purge through the wiped one is everywhere", func() bool {
@@ -300,7 +300,7 @@ func TestReleaseFence(t *testing.T) {
 	if _, hit := nodes[0].fetch(t, "/b"); hit || nodes[0].phase(t) != "fenced" {
 		t.Errorf("it is %s", nodes[0].phase(t))
 	}
-	if out, err := exec.Command(nodes[0].program, "nodes", "release", "--data", nodes[0].data).CombinedOutput(); err != nil {
+	if out, err := exec.Command(nodes[0].program, "nodes", "release", "--data", nodes[0].dataDir).CombinedOutput(); err != nil {
 		t.Errorf("%v %s", err, out)
 	}
 	eventually(t, "released", func() bool { return nodes[0].phase(t) == "serving" })

@@ -26,7 +26,7 @@ hosts: [{names: ["*"], origin: o}]
 			t.Fatal("not acknowledged")
 		}
 	}
-	path := filepath.Join(n.data, "purge", "0000000000000001.log")
+	path := filepath.Join(n.dataDir, "purge", "0000000000000001.log")
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
 	noError(t, err)
 	_, err = f.WriteAt([]byte("x"), int64(strings.Index(readText(t, path), "damaged.example")))
@@ -34,7 +34,7 @@ hosts: [{names: ["*"], origin: o}]
 	noError(t, f.Close())
 
 	var list struct{ Purges []purgeReceipt }
-	(&clusterNode{node: n, client: http.DefaultClient}).api(t, "GET", "/v1/purges", "", &list)
+	(&clusterNode{node: n, client: http.DefaultClient}).callAPI(t, "GET", "/v1/purges", "", &list)
 	if status := n.statusText(t); len(list.Purges) != 1 || !strings.Contains(status, "the purge log is damaged") || metric(t, n, "edge_purge_log_damaged_entries") != 1 {
 		t.Errorf("%d receipts, and the status is\n%s", len(list.Purges), status)
 	}
@@ -83,7 +83,7 @@ func TestPurgesDuringUpgrade(t *testing.T) {
 		for _, id := range ids {
 			eventuallyWithin(t, 4*waitTimeout, n.name+" has the converged receipt "+id, func() bool {
 				var r purgeReceipt
-				return n.api(t, "GET", "/v1/purges/"+id, "", &r) == 200 && r.Converged
+				return n.callAPI(t, "GET", "/v1/purges/"+id, "", &r) == 200 && r.Converged
 			})
 		}
 		for _, series := range []string{"edge_purge_adopted_total", "edge_purge_log_lost_total", "edge_purge_spread_damaged_total"} {

@@ -33,7 +33,7 @@ func runPurgeStorm(t *testing.T, nodes []*clusterNode, rate int, stop <-chan str
 				}
 				n := nodes[i%len(nodes)]
 				var created struct{ ID string }
-				status := n.api(t, "POST", "/v1/purges", fmt.Sprintf(`{"urls": ["http://a.test/%d"]}`, i%1000), &created)
+				status := n.callAPI(t, "POST", "/v1/purges", fmt.Sprintf(`{"urls": ["http://a.test/%d"]}`, i%1000), &created)
 				mu.Lock()
 				if status != 202 {
 					refused++ // for example, while the node is down
@@ -67,7 +67,7 @@ func awaitConverged(t *testing.T, n *clusterNode, ids []string) {
 		for i, id := range some {
 			all.Go(func() {
 				var r purgeReceipt
-				done[i] = n.api(t, "GET", "/v1/purges/"+id, "", &r) == 200 && r.Converged
+				done[i] = n.callAPI(t, "GET", "/v1/purges/"+id, "", &r) == 200 && r.Converged
 			})
 		}
 		all.Wait()
@@ -137,9 +137,9 @@ func TestSoakPurgeStorm(t *testing.T) {
 	var resident int64
 	after := readResourceUsage(t, nodes)
 	for i, n := range nodes {
-		resident = max(resident, after[i].resident)
-		cpuSeconds += after[i].cpu - before[i].cpu
-		t.Logf("%s: %.1f s of CPU, %d MiB resident", n.name, after[i].cpu-before[i].cpu, after[i].resident>>20)
+		resident = max(resident, after[i].residentBytes)
+		cpuSeconds += after[i].cpuSeconds - before[i].cpuSeconds
+		t.Logf("%s: %.1f s of CPU, %d MiB resident", n.name, after[i].cpuSeconds-before[i].cpuSeconds, after[i].residentBytes>>20)
 	}
 	t.Logf("%d purges in %v, %.0f a second, %d refused; %.2f ms of CPU a purge over all nodes", len(ids), took.Round(time.Millisecond), float64(len(ids))/took.Seconds(), refused, cpuSeconds*1000/float64(len(ids)))
 	awaitConverged(t, nodes[0], ids)
@@ -208,8 +208,8 @@ func writeStormResults(t *testing.T, dir string, took time.Duration, rows [][]st
 }
 
 type resourceUsage struct {
-	cpu      float64 // seconds
-	resident int64   // bytes
+	cpuSeconds    float64 // seconds
+	residentBytes int64   // bytes
 }
 
 // readResourceUsage returns each node's CPU time and resident memory from /proc/PID/stat; see proc(5).

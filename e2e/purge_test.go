@@ -52,7 +52,7 @@ func (n *node) fetch(t *testing.T, path string) (number int, hit bool) {
 // purge sends a purge request and reports whether the node acknowledged it.
 func (n *node) purge(t *testing.T, body string) bool {
 	t.Helper()
-	token, err := os.ReadFile(filepath.Join(n.data, "admin.token"))
+	token, err := os.ReadFile(filepath.Join(n.dataDir, "admin.token"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -179,8 +179,8 @@ func TestPurgeDocs(t *testing.T) {
 	}
 	n := newNode(t)
 	dir := t.TempDir()
-	n.data = filepath.Join(dir, "data")
-	n.args = []string{"serve", "--origin", countingOrigin(t).url, "--http", n.http, "--https", "off", "--admin", n.admin, "--data", n.data}
+	n.dataDir = filepath.Join(dir, "data")
+	n.args = []string{"serve", "--origin", countingOrigin(t).url, "--http", n.http, "--https", "off", "--admin", n.admin, "--data", n.dataDir}
 	n.start(t)
 	var outputs []string
 	for _, block := range regexp.MustCompile("(?ms)^```sh\n(.*?)^```$").FindAllStringSubmatch(string(text), -1) {
@@ -215,9 +215,9 @@ func TestPurgeOnFullDisk(t *testing.T) {
 	t.Setenv("E2E_ORIGIN", countingOrigin(t).url)
 	t.Setenv("E2E_DISK", t.TempDir())
 	n := newNode(t)
-	n.data = filepath.Join(small, "data")
+	n.dataDir = filepath.Join(small, "data")
 	file := filepath.Join(t.TempDir(), "edge.yaml")
-	writeFile(t, file, n.expand(`
+	writeFile(t, file, n.expandPlaceholders(`
 server: {http: ["{http}"], access_log: {format: "off"}}
 admin: {listen: "{admin}"}
 data: "{data}"
@@ -257,7 +257,7 @@ hosts: [{names: ["*"], origin: site}]
 	}
 	// The node also starts on a full disk.
 	n.kill()
-	if err := os.Remove(filepath.Join(n.data, "admin.addr")); err != nil {
+	if err := os.Remove(filepath.Join(n.dataDir, "admin.addr")); err != nil {
 		t.Fatal(err)
 	}
 	if err := os.WriteFile(filepath.Join(small, "more"), make([]byte, 1<<20), 0o600); err == nil {

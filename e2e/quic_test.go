@@ -162,7 +162,7 @@ func TestEarlyData(t *testing.T) {
 			config.ClientSessionCache = tickets
 			stored, unknown := scriptedResponseTarget("body", "stored", "header", "Cache-Control:max-age=600"), scriptedResponseTarget("body", "unknown")
 			first := newQUICClient(t, n, n.https, config)
-			first.get(t, stored).want(t, 200, miss)
+			first.get(t, stored).want(t, 200, missPattern)
 			select {
 			case <-tickets.ticketReceived:
 			case <-time.After(waitTimeout):
@@ -171,7 +171,7 @@ func TestEarlyData(t *testing.T) {
 
 			r := newNATRelay(t, n.https)
 			if early {
-				r.hold()
+				r.holdPackets()
 			}
 			q := newQUICClient(t, n, r.address(), config)
 			responses := make(chan fullResponse, 2)
@@ -189,7 +189,7 @@ func TestEarlyData(t *testing.T) {
 				eventually(t, "a hit and a refusal before the handshake is done", func() bool {
 					return metricSum(t, n, "edge_requests_total", `outcome="hit"`) == 1 && metricSum(t, n, "edge_responses_total", `status="4xx"`) == 1
 				})
-				r.release()
+				r.releasePackets()
 			}
 			got := map[int]string{}
 			for range 2 {

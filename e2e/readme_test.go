@@ -55,9 +55,9 @@ func TestReadme(t *testing.T) {
 
 // docShell is the shell of a reader who follows the documentation.
 type docShell struct {
-	in   io.Writer
-	out  *os.File
-	scan *bufio.Scanner
+	in      io.Writer
+	out     *os.File
+	scanner *bufio.Scanner
 }
 
 func startShell(t *testing.T) *docShell {
@@ -87,7 +87,7 @@ func startShell(t *testing.T) *docShell {
 		cmd.Wait()
 		out.Close()
 	})
-	sh := &docShell{in: in, out: out, scan: bufio.NewScanner(out)}
+	sh := &docShell{in: in, out: out, scanner: bufio.NewScanner(out)}
 	sh.expect(t, "ip link set lo up", "")
 	return sh
 }
@@ -187,12 +187,12 @@ func (sh *docShell) run(t *testing.T, command string) (string, bool) {
 	fmt.Fprintf(sh.in, "%s\nprintf '\\n%s%%d\\n' $?\n", command, marker)
 	sh.out.SetReadDeadline(time.Now().Add(2 * waitTimeout))
 	var out strings.Builder
-	for sh.scan.Scan() {
-		if status, done := strings.CutPrefix(sh.scan.Text(), marker); done {
+	for sh.scanner.Scan() {
+		if status, done := strings.CutPrefix(sh.scanner.Text(), marker); done {
 			return out.String(), status == "0"
 		}
-		out.WriteString(sh.scan.Text() + "\n")
+		out.WriteString(sh.scanner.Text() + "\n")
 	}
-	t.Fatalf("%s did not finish: %v\n%s", command, sh.scan.Err(), out.String())
+	t.Fatalf("%s did not finish: %v\n%s", command, sh.scanner.Err(), out.String())
 	return "", false
 }

@@ -58,14 +58,14 @@ func TestReloadsUnderLoad(t *testing.T) {
 		})
 	}
 	var served atomic.Int64
-	v := &victim{node: n, smallTarget: "/video/1kB.bin", bigTarget: "/video/1MB.bin"}
+	v := &attackTarget{node: n, smallTarget: "/video/1kB.bin", bigTarget: "/video/1MB.bin"}
 	for _, protocol := range everyProtocol {
 		c := newClient(t, n, protocol)
 		load.Go(func() { v.runGoodClient(ctx, t, c, &served) })
 	}
 	watcher := newClient(t, n, "h1")
 	for version := 1; version <= reloads; version++ {
-		writeFile(t, file+".new", n.expand(strings.ReplaceAll(text, "VERSION", fmt.Sprintf("%03d", version))))
+		writeFile(t, file+".new", n.expandPlaceholders(strings.ReplaceAll(text, "VERSION", fmt.Sprintf("%03d", version))))
 		if err := os.Rename(file+".new", file); err != nil {
 			t.Fatal(err)
 		}

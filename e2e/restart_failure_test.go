@@ -24,13 +24,13 @@ func TestFailedRestartChangesNothing(t *testing.T) {
 	noError(t, os.WriteFile(garbage, []byte("\x7fELF and no more"), 0o755))
 	wantRefusal := func(reason string) {
 		t.Helper()
-		_, stderr, code := run(t, filepath.Join(binDir, "edge"), "restart", "--data", n.data)
+		_, stderr, code := run(t, filepath.Join(binDir, "edge"), "restart", "--data", n.dataDir)
 		if wantAll(t, stderr, "(?s)unchanged.*"+reason); code != 1 {
 			t.Fatalf("exit code %d, want 1 and %s", code, reason)
 		}
 		failures++
 		awaitMetric(t, n, failures, "edge_restart_failures_total")
-		eventually(t, "only the old process runs", func() bool { return slices.Equal(n.processes(), []int{n.cmd.Process.Pid}) })
+		eventually(t, "only the old process runs", func() bool { return slices.Equal(n.runningPIDs(), []int{n.cmd.Process.Pid}) })
 	}
 	for program, reason := range map[string]string{garbage: "exec format", garbage + "-missing": "no such file", "/bin/false": "broken", "/bin/true": "exited"} {
 		n.install(t, program)
@@ -50,14 +50,14 @@ func TestFailedRestartChangesNothing(t *testing.T) {
 		{"  limits:", "  tls: {certificates: [{cert: " + garbage + ", key: " + garbage + "}]}\n  limits:", "garbage"},
 		{`data: "{data}"`, "data: " + dir, "stop and start"},
 	} {
-		writeFile(t, file, n.expand(restartConfigFor(o, c.old, c.new)))
+		writeFile(t, file, n.expandPlaceholders(restartConfigFor(o, c.old, c.new)))
 		wantRefusal(c.reason)
 	}
 
-	wantAll(t, edge(t, "status", "--data", n.data), "a restart failed")
+	wantAll(t, edge(t, "status", "--data", n.dataDir), "a restart failed")
 
 	halfWritten := must(os.Create(file))
-	must(halfWritten.WriteString(n.expand(restartConfigFor(o))))
+	must(halfWritten.WriteString(n.expandPlaceholders(restartConfigFor(o))))
 	wantRefusal("still being written")
 	noError(t, halfWritten.Close())
 	n.restart(t)
@@ -72,10 +72,10 @@ func TestRestartAsPID1(t *testing.T) {
 		t.Skipf("SKIPPED: no process namespaces here: %v: %s", err, out)
 	}
 	n := newNode(t)
-	n.args = []string{"--pid", "--fork", "--kill-child", n.program, "serve", "--origin", "http://" + freeAddress(t), "--http", n.http, "--https", n.https, "--admin", n.admin, "--data", n.data}
+	n.args = []string{"--pid", "--fork", "--kill-child", n.program, "serve", "--origin", "http://" + freeAddress(t), "--http", n.http, "--https", n.https, "--admin", n.admin, "--data", n.dataDir}
 	n.program = "unshare"
 	n.start(t)
-	_, stderr, code := run(t, filepath.Join(binDir, "edge"), "restart", "--data", n.data)
+	_, stderr, code := run(t, filepath.Join(binDir, "edge"), "restart", "--data", n.dataDir)
 	if wantAll(t, stderr, "rolling update"); code != 1 || n.readyStatus() != 200 {
 		t.Errorf("exit code %d, /readyz %d", code, n.readyStatus())
 	}
@@ -98,7 +98,7 @@ func TestKillDuringRestart(t *testing.T) {
 				n.wait(t)
 				n.start(t)
 				t.Cleanup(n.killAll)
-				edge(t, "purge", "--data", n.data, "http://"+n.http+"/purged")
+				edge(t, "purge", "--data", n.dataDir, "http://"+n.http+"/purged")
 				pids := map[string]int{"old": n.cmd.Process.Pid, "new": restartAndPauseAt(t, n, step)}
 				syscall.Kill(pids[victim], syscall.SIGKILL)
 				for _, pid := range pids {
@@ -109,7 +109,7 @@ func TestKillDuringRestart(t *testing.T) {
 					n.restart(t)
 				}
 				n.killAll()
-				edge(t, "store", "verify", "--data", n.data)
+				edge(t, "store", "verify", "--data", n.dataDir)
 				n.start(t)
 				t.Cleanup(n.killAll)
 				if got, hit := n.fetch(t, "/kept"); got != kept || !hit {
@@ -141,7 +141,7 @@ exec %s "$@"`, filepath.Join(binDir, "edge")))
 	defer n.install(t, filepath.Join(binDir, "edge"))
 	n.signal(t, syscall.SIGUSR2)
 	eventually(t, "the new process has stopped", func() bool {
-		for _, next = range n.processes() {
+		for _, next = range n.runningPIDs() {
 			if status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", next)); strings.Contains(string(status), "(stopped)") {
 				return true
 			}

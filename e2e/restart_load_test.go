@@ -30,7 +30,7 @@ import (
 
 // processes returns the PIDs of a node's running processes. It finds them by their arguments, which
 // contain a path that is unique to the test.
-func (n *node) processes() (pids []int) {
+func (n *node) runningPIDs() (pids []int) {
 	files, _ := filepath.Glob("/proc/[0-9]*/cmdline")
 	for _, file := range files {
 		var pid int
@@ -45,7 +45,7 @@ func (n *node) processes() (pids []int) {
 // killAll kills the node, including the processes started by restarts.
 func (n *node) killAll() {
 	for n.running() { // until no process has its output open
-		for _, pid := range n.processes() {
+		for _, pid := range n.runningPIDs() {
 			syscall.Kill(pid, syscall.SIGKILL)
 		}
 		select {
@@ -59,7 +59,7 @@ func (n *node) killAll() {
 // killAll.
 func (n *node) restart(t *testing.T) (pid int) {
 	t.Helper()
-	out := edge(t, "restart", "--data", n.data)
+	out := edge(t, "restart", "--data", n.dataDir)
 	if _, err := fmt.Sscanf(out, "restarted: process %d", &pid); err != nil {
 		t.Fatalf("edge restart: %s", out)
 	}
@@ -74,7 +74,7 @@ func startRestartable(t *testing.T, text string) (n *node, file string) {
 	dir := t.TempDir()
 	n.program, file = filepath.Join(dir, "edge"), filepath.Join(dir, "edge.yaml")
 	n.install(t, filepath.Join(binDir, "edge"))
-	writeFile(t, file, n.expand(text))
+	writeFile(t, file, n.expandPlaceholders(text))
 	n.args = []string{"serve", "--config", file}
 	n.start(t)
 	t.Cleanup(n.killAll)

@@ -23,7 +23,7 @@ func TestReloadDuringRestartIsSkipped(t *testing.T) {
 				return strings.Contains(n.adminPage(t, "/debug/pprof/goroutine?debug=1"), "applyUnlessReplaced")
 			})
 			noError(t, syscall.Kill(next, syscall.SIGCONT))
-			eventually(t, "the old process exits", func() bool { return len(n.processes()) == 1 })
+			eventually(t, "the old process exits", func() bool { return len(n.runningPIDs()) == 1 })
 			if n.awaitOutput(t, "reload skipped"); strings.Contains(n.output.String(), `"ERROR"`) {
 				t.Error("an error was logged")
 			}

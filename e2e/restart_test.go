@@ -91,7 +91,7 @@ func restartUnderLoad(t *testing.T, restarts int, interval time.Duration) time.D
 	longest := stop()
 	noError(t, syscall.Kill(pid, syscall.SIGTERM))
 	n.wait(t)
-	wantAll(t, edge(t, "store", "verify", "--data", n.data), `[1-9][\d.]* MiB read`)
+	wantAll(t, edge(t, "store", "verify", "--data", n.dataDir), `[1-9][\d.]* MiB read`)
 	for line := range strings.Lines(n.output.String()) {
 		if strings.Contains(line, `"ERROR"`) || !strings.HasPrefix(line, "{") {
 			t.Errorf("in the log: %s", line)
@@ -158,10 +158,10 @@ func TestRestartAppliesKeysAndKeepsState(t *testing.T) {
 	ws, _, err := websocket.Dial(t.Context(), "ws://"+n.http+"/_origin/ws", nil)
 	noError(t, err)
 	defer ws.CloseNow()
-	edge(t, "drain", "--data", n.data)
+	edge(t, "drain", "--data", n.dataDir)
 
-	writeFile(t, file, n.expand(restartConfigFor(o, `["{http}"]`, `["{http}", "`+added+`"]`, `format: "off"`, "path: "+log)))
-	_, stderr, _ := run(t, n.program, "reload", "--data", n.data)
+	writeFile(t, file, n.expandPlaceholders(restartConfigFor(o, `["{http}"]`, `["{http}", "`+added+`"]`, `format: "off"`, "path: "+log)))
+	_, stderr, _ := run(t, n.program, "reload", "--data", n.dataDir)
 	wantAll(t, stderr, `server\.http.*edge restart`, `server\.access_log.*edge restart`)
 	n.signal(t, syscall.SIGUSR2)
 	eventually(t, "the added listener serves", func() bool { return wantOK(http.Get("http://"+added+"/video/2kB.bin")) == nil })
@@ -170,7 +170,7 @@ func TestRestartAppliesKeysAndKeepsState(t *testing.T) {
 		t.Error("the file of the removed unix socket is left")
 	}
 	a := c.get(t, "/video/1kB.bin")
-	if a.want(t, 200, hit); !a.TLS.DidResume {
+	if a.want(t, 200, hitPattern); !a.TLS.DidResume {
 		t.Error("the TLS session was not resumed")
 	}
 	if status := n.readyStatus(); status != http.StatusServiceUnavailable {
@@ -179,9 +179,9 @@ func TestRestartAppliesKeysAndKeepsState(t *testing.T) {
 	if _, _, err := ws.Read(t.Context()); websocket.CloseStatus(err) < 0 {
 		t.Errorf("the WebSocket ended without a close frame: %v", err)
 	}
-	eventually(t, "the old process exits", func() bool { return len(n.processes()) == 1 })
-	edge(t, "undrain", "--data", n.data) // the old process did not remove admin.addr
-	n.restart(t)                         // or restart.sock
+	eventually(t, "the old process exits", func() bool { return len(n.runningPIDs()) == 1 })
+	edge(t, "undrain", "--data", n.dataDir) // the old process did not remove admin.addr
+	n.restart(t)                            // or restart.sock
 }
 
 // Publishes and invalidations take effect while the old and the new process overlap.
@@ -189,7 +189,7 @@ func TestRestartOverlap(t *testing.T) {
 	t.Parallel()
 	n, _ := startRestartable(t, restartConfigFor(countingOrigin(t), `hosts: [`, `hosts: [{names: [site.example], origin: published}, `))
 	publish := func(text string) {
-		edge(t, "publish", siteDir(t, "index.html", text), "--data", n.data, "--host", "site.example")
+		edge(t, "publish", siteDir(t, "index.html", text), "--data", n.dataDir, "--host", "site.example")
 	}
 	publish("first")
 	visitor := newClient(t, n, "h1")
@@ -292,14 +292,14 @@ func TestLongDownloadsDoNotBlockRestartOrStop(t *testing.T) {
 	for range restarts {
 		downloads = append(downloads, beginDownload(t, newClient(t, n, "h1"), target, 40_000_000))
 		pid = n.restart(t)
-		eventually(t, "the oldest processes exit", func() bool { return len(n.processes()) <= kept+3 })
+		eventually(t, "the oldest processes exit", func() bool { return len(n.runningPIDs()) <= kept+3 })
 	}
 	awaitDrainTimeout(t, n, restarts)
 	awaitMetric(t, n, kept, "edge_restart_draining_processes")
 	downloads[restarts-kept]() // the oldest download whose process still runs
 
 	noError(t, syscall.Kill(pid, syscall.SIGTERM))
-	eventually(t, "all processes exit", func() bool { return len(n.processes()) == 0 })
+	eventually(t, "all processes exit", func() bool { return len(n.runningPIDs()) == 0 })
 }
 
 func TestNodeCanStartAsSoonAsItHasStopped(t *testing.T) {
@@ -308,7 +308,7 @@ func TestNodeCanStartAsSoonAsItHasStopped(t *testing.T) {
 	beginDownload(t, newClient(t, n, "h3"), "/video/40MB.bin", 40_000_000)
 	pid := n.restart(t)
 	noError(t, syscall.Kill(pid, syscall.SIGTERM))
-	eventually(t, "the node stops", func() bool { return !slices.Contains(n.processes(), pid) })
+	eventually(t, "the node stops", func() bool { return !slices.Contains(n.runningPIDs(), pid) })
 	noError(t, must(net.ListenPacket("udp", n.https)).Close())
 }
 
@@ -317,7 +317,7 @@ func TestOldProcessReleasesUnusedPort(t *testing.T) {
 	o := startOrigin(t)
 	n, file := startRestartable(t, restartConfigFor(o))
 	finish := beginDownload(t, newClient(t, n, "h1"), "/video/40MB.bin", 40_000_000)
-	writeFile(t, file, n.expand(restartConfigFor(o, "server:", "server:\n  http3: false")))
+	writeFile(t, file, n.expandPlaceholders(restartConfigFor(o, "server:", "server:\n  http3: false")))
 	n.restart(t)
 	eventually(t, "the UDP port is free", func() bool {
 		socket, err := net.ListenPacket("udp", n.https)
@@ -331,7 +331,7 @@ func TestOldProcessExitsIfTheNodeIsKilled(t *testing.T) {
 	n := startShortDrainNode(t)
 	beginDownload(t, newClient(t, n, "h1"), "/video/40MB.bin", 40_000_000)
 	noError(t, syscall.Kill(n.restart(t), syscall.SIGKILL))
-	eventually(t, "the old process exits", func() bool { return len(n.processes()) == 0 })
+	eventually(t, "the old process exits", func() bool { return len(n.runningPIDs()) == 0 })
 }
 
 func TestRestartWithSocketActivation(t *testing.T) {
@@ -341,10 +341,10 @@ func TestRestartWithSocketActivation(t *testing.T) {
 		file := must(socket.(interface{ File() (*os.File, error) }).File())
 		defer file.Close()
 		socket.(io.Closer).Close()
-		n.files = append(n.files, file)
+		n.inheritedFiles = append(n.inheritedFiles, file)
 	}
 	file := filepath.Join(t.TempDir(), "edge.yaml")
-	writeFile(t, file, n.expand(restartConfigFor(startOrigin(t), "{http}", "fd:http", "{https}", "fd:https")))
+	writeFile(t, file, n.expandPlaceholders(restartConfigFor(startOrigin(t), "{http}", "fd:http", "{https}", "fd:https")))
 	own := []string{"serve", "--config", file}
 	n.program, n.args = "sh", slices.Concat([]string{"-c", `LISTEN_PID=$$ LISTEN_FDS=3 LISTEN_FDNAMES=http:https:https exec "$0" "$@"`, n.program}, own)
 	n.start(t)
@@ -362,7 +362,7 @@ func TestRestartOfDNSOnlyNode(t *testing.T) {
 	startSteadyClients(t, 10*time.Millisecond, map[string]func() error{"UDP": dnsClient("udp", n.http, 1), "TCP": dnsClient("tcp", n.https, 1)})
 	for range 2 {
 		pid := n.restart(t)
-		eventually(t, "the old process exits", func() bool { return slices.Equal(n.processes(), []int{pid}) })
+		eventually(t, "the old process exits", func() bool { return slices.Equal(n.runningPIDs(), []int{pid}) })
 	}
 }
 
@@ -374,8 +374,8 @@ func TestReloadDuringOverlap(t *testing.T) {
 	visitor := newClient(t, n, "h1")
 	visitor.get(t, "/") // leaves an idle connection to the old process
 	n.restart(t)
-	writeFile(t, file, n.expand(restartConfigFor(o, "origin: web,", "origin: web, access: {allow: [192.0.2.1]},")))
-	edge(t, "reload", "--data", n.data)
+	writeFile(t, file, n.expandPlaceholders(restartConfigFor(o, "origin: web,", "origin: web, access: {allow: [192.0.2.1]},")))
+	edge(t, "reload", "--data", n.dataDir)
 	if a := visitor.get(t, "/"); a.StatusCode != http.StatusForbidden {
 		t.Errorf("%s after the reload denied the client", a.Status)
 	}

@@ -26,7 +26,7 @@ func TestRollingUpdateKeepsTheCache(t *testing.T) {
 		var all sync.WaitGroup
 		for _, page := range pages {
 			all.Go(func() {
-				if got, want := c.version(t, n, page), c.versions.get(page).Load(); got != want {
+				if got, want := c.servedVersion(t, n, page), c.versions.get(page).Load(); got != want {
 					t.Errorf("%s%s: version %d, want %d", n.name, page, got, want)
 				}
 			})
@@ -38,18 +38,18 @@ func TestRollingUpdateKeepsTheCache(t *testing.T) {
 
 	for i, n := range c.nodes {
 		other := c.nodes[(i+1)%len(c.nodes)]
-		eventually(t, "all objects are on disk", func() bool { return c.sum(t, "edge_store_copies_pending") == 0 })
+		eventually(t, "all objects are on disk", func() bool { return c.sumMetric(t, "edge_store_copies_pending") == 0 })
 		n.signal(t, syscall.SIGTERM)
 		n.wait(t)
 		c.versions.get(pages[i]).Add(1)
-		if status := other.api(t, "POST", "/v1/purges", purgeBodyFor(pages[i]), nil); status/100 != 2 {
+		if status := other.callAPI(t, "POST", "/v1/purges", purgeBodyFor(pages[i]), nil); status/100 != 2 {
 			t.Fatalf("purge: %d", status)
 		}
 		eventually(t, "the third node has the purge", func() bool {
-			return c.version(t, c.nodes[(i+2)%len(c.nodes)], pages[i]) == 1
+			return c.servedVersion(t, c.nodes[(i+2)%len(c.nodes)], pages[i]) == 1
 		})
 		moved := freeAddress(t)
-		n.edit(t, fmt.Sprintf("listen: %q", n.listen), fmt.Sprintf("listen: %q", moved))
+		n.editConfig(t, fmt.Sprintf("listen: %q", n.listen), fmt.Sprintf("listen: %q", moved))
 		n.listen = moved
 
 		started := time.Now()
@@ -74,7 +74,7 @@ func TestReturningNodeBecomesReadyWithoutPeers(t *testing.T) {
 	}
 	n, started := c.nodes[0], time.Now()
 	n.start(t)
-	c.version(t, n, "/page") // it serves requests before it is ready
+	c.servedVersion(t, n, "/page") // it serves requests before it is ready
 	eventually(t, "it is ready", func() bool { return n.readyStatus() == 200 })
 	if waited := time.Since(started); waited < rejoinTimeout || n.phase(t) != "fenced" {
 		t.Errorf("ready after %v and %s, want fenced after %v", waited, n.phase(t), rejoinTimeout)
@@ -88,9 +88,9 @@ func TestReleasedNodeDoesNotWaitForPeers(t *testing.T) {
 		n.kill()
 	}
 	n := c.nodes[0]
-	n.edit(t, "scopes: [", "scopes: [drain, ")
+	n.editConfig(t, "scopes: [", "scopes: [drain, ")
 	n.start(t)
-	if status := n.api(t, "POST", "/v1/release", "", nil); status/100 != 2 {
+	if status := n.callAPI(t, "POST", "/v1/release", "", nil); status/100 != 2 {
 		t.Fatalf("release: %d", status)
 	}
 	if status, reasons := n.readiness(); status != 200 {

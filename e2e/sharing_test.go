@@ -75,7 +75,7 @@ func startSharing(t *testing.T, sites ...string) *sharedCluster {
 	}
 	configureCluster(t, c.nodes, origin.URL)
 	for i, n := range c.nodes {
-		n.edit(t, "preset: local", "preset: wan\n  share: true\n  share_timeout: 20s\n  site: "+sites[i], "{url:", "{shield: fra, url:", "https: []", "https: [], access_log: {format: \"off\"}")
+		n.editConfig(t, "preset: local", "preset: wan\n  share: true\n  share_timeout: 20s\n  site: "+sites[i], "{url:", "{shield: fra, url:", "https: []", "https: [], access_log: {format: \"off\"}")
 		n.start(t)
 	}
 	c.awaitFetchesPerURL(t, 1)
@@ -83,7 +83,7 @@ func startSharing(t *testing.T, sites ...string) *sharedCluster {
 }
 
 // edit applies old, new string pairs to the node's configuration file. A running node reloads it.
-func (n *clusterNode) edit(t *testing.T, pairs ...string) {
+func (n *clusterNode) editConfig(t *testing.T, pairs ...string) {
 	file := n.args[len(n.args)-1]
 	writeFile(t, file+".new", strings.NewReplacer(pairs...).Replace(readText(t, file)))
 	if err := os.Rename(file+".new", file); err != nil {
@@ -115,7 +115,7 @@ func (c *sharedCluster) open(n *clusterNode, path string) (*http.Response, error
 }
 
 // version returns the version of a path that a node serves.
-func (c *sharedCluster) version(t *testing.T, n *clusterNode, path string) (version int64) {
+func (c *sharedCluster) servedVersion(t *testing.T, n *clusterNode, path string) (version int64) {
 	resp, err := c.open(n, path)
 	if err != nil {
 		t.Error(err)
@@ -136,7 +136,7 @@ func (c *sharedCluster) requestBurst(t *testing.T, path string, clients int) int
 	for i := range clients {
 		all.Go(func() {
 			<-begin
-			if got, want := c.version(t, c.nodes[i%len(c.nodes)], path), c.versions.get(path).Load(); got != want {
+			if got, want := c.servedVersion(t, c.nodes[i%len(c.nodes)], path), c.versions.get(path).Load(); got != want {
 				t.Errorf("%s: version %d, want %d", path, got, want)
 			}
 		})
@@ -147,7 +147,7 @@ func (c *sharedCluster) requestBurst(t *testing.T, path string, clients int) int
 }
 
 // sum adds up the metric series that match a pattern, across all nodes.
-func (c *sharedCluster) sum(t *testing.T, series string) (sum int) {
+func (c *sharedCluster) sumMetric(t *testing.T, series string) (sum int) {
 	for _, n := range c.nodes {
 		for _, m := range regexp.MustCompile(`(?m)^(?:`+series+`) (\d+)$`).FindAllStringSubmatch(n.adminText(t, "/metrics"), -1) {
 			value, _ := strconv.Atoi(m[1])
@@ -175,14 +175,14 @@ func TestSharingHops(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if resp.Body.Close(); c.version(t, c.nodes[0], "/comments") != 1 {
+	if resp.Body.Close(); c.servedVersion(t, c.nodes[0], "/comments") != 1 {
 		t.Error("the old page is served after a POST")
 	}
 	for _, n := range c.nodes {
-		eventually(t, n.name+" has heard of the POST", func() bool { return c.version(t, n, "/comments") == 1 })
+		eventually(t, n.name+" has heard of the POST", func() bool { return c.servedVersion(t, n, "/comments") == 1 })
 	}
 
-	c.nodes[2].edit(t, "share: true", "share: false")
+	c.nodes[2].editConfig(t, "share: true", "share: false")
 	c.awaitFetchesPerURL(t, 2)
 	eventually(t, "edge status warns", func() bool {
 		out, _, _ := run(t, "env", "EDGE_TOKEN="+c.nodes[0].tokens[0], c.nodes[0].program, "status", "--admin", c.nodes[0].admin)
@@ -196,7 +196,7 @@ func TestSharingOwnerStopsWithinDrainTimeout(t *testing.T) {
 	const timeout = 5 * time.Second
 	c := startSharing(t, "ams", "fra")
 	owner := c.nodes[1]
-	owner.edit(t, "https: []", fmt.Sprintf("https: [], limits: {drain_timeout: %v}", timeout))
+	owner.editConfig(t, "https: []", fmt.Sprintf("https: [], limits: {drain_timeout: %v}", timeout))
 	owner.awaitOutput(t, "configuration reloaded")
 	for _, n := range c.nodes { // responses that never end
 		resp, err := c.open(n, "/weak/"+n.name)
@@ -221,7 +221,7 @@ func TestSharingInOneSite(t *testing.T) {
 func (c *sharedCluster) testBurst(t *testing.T) {
 	const stalls = `edge_peer_requests_total{result="(?:behind|slow)"}|edge_cluster_streams_silent_total`
 	eventuallyWithin(t, 4*waitTimeout, "a round in which no node stalls", func() bool {
-		path, stalled := "/"+rand.Text(), c.sum(t, stalls)
+		path, stalled := "/"+rand.Text(), c.sumMetric(t, stalls)
 		fresh := c.requestBurst(t, path, 1000)
 		c.versions.get(path).Add(1)
 		if _, complete := c.nodes[3].purgeAndWait(t, purgeBodyFor(path), "30s"); !complete {
@@ -229,7 +229,7 @@ func (c *sharedCluster) testBurst(t *testing.T) {
 		}
 		purged := c.requestBurst(t, path, 1000)
 		t.Logf("requests at the origin: %d for a new URL, %d after its purge", fresh, purged)
-		if fresh+purged != 2 && c.sum(t, stalls) == stalled {
+		if fresh+purged != 2 && c.sumMetric(t, stalls) == stalled {
 			t.Fatal("want one each")
 		}
 		return fresh+purged == 2
@@ -268,7 +268,7 @@ func TestSharingDuringPurges(t *testing.T) {
 			i = rng.IntN(purges)
 		}
 		n, path := c.nodes[i%len(c.nodes)], fmt.Sprint("/storm/", i%urls)
-		if want, got := minVersions.get(n.name+path).Load(), c.version(t, n, path); got < want {
+		if want, got := minVersions.get(n.name+path).Load(), c.servedVersion(t, n, path); got < want {
 			t.Errorf("%s serves version %d of %s after the purge for version %d", n.name, got, path, want)
 		}
 	})
@@ -285,7 +285,7 @@ func TestSharingDuringPurges(t *testing.T) {
 				if i%47 == 0 {
 					query = "?wait=all&timeout=30s"
 				}
-				status := n.api(t, "POST", "/v1/purges"+query, purgeBodyFor(path), nil)
+				status := n.callAPI(t, "POST", "/v1/purges"+query, purgeBodyFor(path), nil)
 				if status/100 != 2 {
 					continue
 				}
@@ -303,7 +303,7 @@ func TestSharingDuringPurges(t *testing.T) {
 	took := time.Since(began)
 	stop()
 	t.Logf("%d purges in %.1f s; %d requests, %d at the origin; %d found an owner behind", acknowledged.Load(), took.Seconds(),
-		requests.Load(), c.totalFetches.Load()-before, c.sum(t, `edge_peer_requests_total{result="behind"}`))
+		requests.Load(), c.totalFetches.Load()-before, c.sumMetric(t, `edge_peer_requests_total{result="behind"}`))
 	if acknowledged.Load() < purges/2 {
 		t.Error("most purges were refused")
 	}
@@ -336,7 +336,7 @@ func (c *sharedCluster) testOwnerLoss(t *testing.T, signal os.Signal) {
 	owner := c.nodes[len(c.nodes)-1]
 	c.nodes = c.nodes[:len(c.nodes)-1]
 	strong, weak := c.openStalled(t, "strong", owner), c.openStalled(t, "weak", owner)
-	requests, stop := c.startLoad(32, func(rng *mathrand.Rand) { c.version(t, c.nodes[rng.IntN(len(c.nodes))], "/"+rand.Text()) })
+	requests, stop := c.startLoad(32, func(rng *mathrand.Rand) { c.servedVersion(t, c.nodes[rng.IntN(len(c.nodes))], "/"+rand.Text()) })
 	defer stop()
 	eventually(t, "there is load", func() bool { return requests.Load() > 500 })
 	owner.signal(t, signal)
@@ -347,7 +347,7 @@ func (c *sharedCluster) testOwnerLoss(t *testing.T, signal os.Signal) {
 		t.Errorf("with a weak ETag the body ends without an error after %d bytes", len(body))
 	}
 	c.awaitFetchesPerURL(t, 1)
-	t.Logf("%d requests; %d fetches from nodes have failed so far", requests.Load(), c.sum(t, `edge_peer_requests_total{result="error"}`))
+	t.Logf("%d requests; %d fetches from nodes have failed so far", requests.Load(), c.sumMetric(t, `edge_peer_requests_total{result="error"}`))
 }
 
 // The same requests go to three sites of three nodes each: with a shield, without a shield, and without
@@ -363,7 +363,7 @@ func TestSharingReducesOriginRequests(t *testing.T) {
 		fetches int64
 	}{{"shield", nil, 1}, {"sites", []string{"shield: fra, ", ""}, 3}, {"alone", []string{"share: true", "share: false"}, 9}} {
 		for _, n := range c.nodes {
-			n.edit(t, mode.edit...)
+			n.editConfig(t, mode.edit...)
 		}
 		c.awaitFetchesPerURL(t, mode.fetches)
 		before := c.totalFetches.Load()
@@ -373,7 +373,7 @@ func TestSharingReducesOriginRequests(t *testing.T) {
 				rng := mathrand.New(mathrand.NewPCG(1, client))
 				zipf := mathrand.NewZipf(rng, 1.01, 1, urls-1)
 				for range requests / 10 {
-					c.version(t, c.nodes[rng.IntN(len(c.nodes))], fmt.Sprintf("/%s/%d", mode.name, zipf.Uint64()))
+					c.servedVersion(t, c.nodes[rng.IntN(len(c.nodes))], fmt.Sprintf("/%s/%d", mode.name, zipf.Uint64()))
 				}
 			})
 		}

@@ -131,7 +131,7 @@ func TestSocketActivation(t *testing.T) {
 	requireProgram(t, "systemd-socket-activate")
 	o := startOrigin(t)
 	n := newNode(t)
-	config := n.expand(`server: {http: ["fd:clear", "unix:{data}.sock"], access_log: {format: "off"}}
+	config := n.expandPlaceholders(`server: {http: ["fd:clear", "unix:{data}.sock"], access_log: {format: "off"}}
 admin: {listen: "{admin}"}
 data: "{data}"
 origins: {site: {url: "` + o.url + `"}}
@@ -152,7 +152,7 @@ hosts: [{names: ["*"], origin: site}]
 		_, err = io.ReadFull(c, b)
 		return err == nil && string(b) == "HTTP/1.1 200"
 	})
-	c, err := net.Dial("unix", n.data+".sock")
+	c, err := net.Dial("unix", n.dataDir+".sock")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -174,9 +174,9 @@ func TestUnusedInheritedSocketIsLogged(t *testing.T) {
 	_ = spare.Close() // the duplicate descriptor keeps listening
 	o, n := startOrigin(t), newNode(t)
 	n.program = "sh"
-	n.files = []*os.File{file}
+	n.inheritedFiles = []*os.File{file}
 	n.args = []string{"-c", `LISTEN_PID=$$ LISTEN_FDS=1 LISTEN_FDNAMES=spare exec "$@"`, "sh", filepath.Join(binDir, "edge"),
-		"serve", "--origin", o.url, "--http", n.http, "--https", "off", "--admin", n.admin, "--data", n.data}
+		"serve", "--origin", o.url, "--http", n.http, "--https", "off", "--admin", n.admin, "--data", n.dataDir}
 	n.start(t)
 	n.awaitOutput(t, "WARN", "an inherited socket is unused", "fd:spare", address)
 }

@@ -160,7 +160,7 @@ func runOnRealAndSlowDisk(t *testing.T, name string, filled sweepTestNode, test 
 				}
 				return strings.TrimSpace(string(out))
 			}
-			command("cp", "-a", filled.data+"/.", d.data)
+			command("cp", "-a", filled.dataDir+"/.", d.dataDir)
 			command("mkfs.ext4", "-q", "-E", "lazy_itable_init=0,lazy_journal_init=0", "-N", "1000", "-d", filled.cache, image, "1500M")
 			direct := "--direct-io=on"
 			if kind == "slow" {

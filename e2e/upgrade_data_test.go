@@ -22,9 +22,9 @@ func TestReadsFirstReleaseData(t *testing.T) {
 	}))
 	defer origin.Close()
 	n := newNode(t)
-	mustRun(t, "tar", "-xzf", filepath.Join("testdata", "released", "data.tar.gz"), "-C", n.data)
+	mustRun(t, "tar", "-xzf", filepath.Join("testdata", "released", "data.tar.gz"), "-C", n.dataDir)
 	file := filepath.Join(t.TempDir(), "edge.yaml")
-	writeFile(t, file, n.expand(`node: fixture
+	writeFile(t, file, n.expandPlaceholders(`node: fixture
 data: "{data}"
 server: {http: ["{http}"], access_log: {format: "off"}}
 admin: {listen: "{admin}"}
@@ -67,7 +67,7 @@ hosts: [{names: [www.example.com], origin: web, cache: {key: {query: {deny: ["ut
 			t.Errorf("%s with %s %s: %v, %s, %.40q; want %s, %q", c.target, c.name, c.value, err, got, body, c.cache, c.body)
 		}
 	}
-	out := edge(t, "purge", "--wait", "--data", n.data, "--group", "www.example.com", "news")
+	out := edge(t, "purge", "--wait", "--data", n.dataDir, "--group", "www.example.com", "news")
 	if !strings.Contains(out, "applied") {
 		t.Errorf("purge of a group that was stored before: %s", out)
 	}

@@ -93,7 +93,7 @@ func startViewCluster(t *testing.T, sites string) *viewCluster {
 		v.nodes = append(v.nodes, n)
 	}
 	for i := range nodes {
-		eventually(t, "all nodes serve", func() bool { return strings.Count(v.edge(t, i, "top"), "  serving  ") == nodes })
+		eventually(t, "all nodes serve", func() bool { return strings.Count(v.runEdge(t, i, "top"), "  serving  ") == nodes })
 	}
 	return v
 }
@@ -109,7 +109,7 @@ func (v *viewCluster) listen(t *testing.T, address string) *httptest.Server {
 	return s
 }
 
-func (v *viewCluster) edge(t *testing.T, node int, args ...string) string {
+func (v *viewCluster) runEdge(t *testing.T, node int, args ...string) string {
 	t.Helper()
 	return edge(t, append(args, "--admin", v.nodes[node].admin, "--token", v.operatorToken)...)
 }
@@ -188,7 +188,7 @@ func TestRequestIDsAndLogFields(t *testing.T) {
 	for range 2 {
 		wg.Go(func() { v.get(t, 0, "/slow") })
 	}
-	writeFile(t, filepath.Join(v.nodes[0].data, admin.TokenFile), v.operatorToken)
+	writeFile(t, filepath.Join(v.nodes[0].dataDir, admin.TokenFile), v.operatorToken)
 	eventually(t, "one request waits for the other", func() bool { return strings.Contains(v.nodes[0].metrics(t), "collapsed_total 1\n") })
 	release()
 	v.awaitOutput(t, `"origin":"web".*"shared_with":"[0-9a-f]{16}"`, "logs", "--json", "--path", "/slow")
@@ -204,7 +204,7 @@ func TestCommandsSeeAllNodes(t *testing.T) {
 	v.nodes[1].awaitOutput(t, `"client":"8.8.8.8","country":"US","node":"b"`, `"client":"127.0.0.1","node":"b"`)
 	v.awaitOutput(t, `(?s) on b\n.*uncacheable: origin says private`, "logs", "from-the-proxy")
 	for line := range strings.Lines(strings.TrimSpace(readManual(t).take(t, "monitoring.md", "edge explain"))) {
-		if v.edge(t, 1, strings.Fields(line)[1:]...) == "" {
+		if v.runEdge(t, 1, strings.Fields(line)[1:]...) == "" {
 			t.Errorf("%s prints nothing", line)
 		}
 	}
@@ -217,7 +217,7 @@ func TestCommandsSeeAllNodes(t *testing.T) {
 	v.awaitOutput(t, `responds with 421 itself`, "explain", "other.example.com")
 
 	follow := start(t, filepath.Join(binDir, "edge"), "logs", "-f", "-n0", "--outcome", "hit", "--admin", v.nodes[0].admin, "--token", v.operatorToken)
-	v.edge(t, 1, "purge", "--wait", "--prefix", "www.example.com/a")
+	v.runEdge(t, 1, "purge", "--wait", "--prefix", "www.example.com/a")
 	eventually(t, "edge logs -f shows a hit of the other node", func() bool {
 		v.get(t, 1, "/a/page")
 		return strings.Contains(follow.output.String(), " b 200 hit ")
@@ -237,7 +237,7 @@ func TestCommandsSeeAllNodes(t *testing.T) {
 	}
 	var hashes []string
 	eventually(t, "both nodes report to both", func() bool {
-		hashes = regexp.MustCompile(`"hosts_hash":"\w{8}"`).FindAllString(v.edge(t, 0, "top", "--json")+v.edge(t, 1, "top", "--json"), -1)
+		hashes = regexp.MustCompile(`"hosts_hash":"\w{8}"`).FindAllString(v.runEdge(t, 0, "top", "--json")+v.runEdge(t, 1, "top", "--json"), -1)
 		return len(hashes) == 4
 	})
 	if len(slices.Compact(hashes)) != 1 {
@@ -258,11 +258,11 @@ func TestPeerHitsAreNotOriginFetches(t *testing.T) {
 	eventually(t, "a URL that b owns comes to a from there", func() bool {
 		tried++
 		path = fmt.Sprint("/shared/", tried)
-		return strings.Contains(v.edge(t, 0, "explain", "http://www.example.com"+path), "fetches from node b") &&
+		return strings.Contains(v.runEdge(t, 0, "explain", "http://www.example.com"+path), "fetches from node b") &&
 			!strings.Contains(v.get(t, 1, path).Get("Cache-Status"), "a;") && strings.Contains(v.get(t, 0, path).Get("Cache-Status"), "b; hit")
 	})
 	v.awaitOutput(t, `\(stored on another node\)`, "logs", "--node", "a", "--path", path)
-	if top := v.edge(t, 0, "top"); !regexp.MustCompile(`\n(1\.0|0\.\d) +www.example.com` + path + " ").MatchString(top) {
+	if top := v.runEdge(t, 0, "top"); !regexp.MustCompile(`\n(1\.0|0\.\d) +www.example.com` + path + " ").MatchString(top) {
 		t.Errorf("not one fetch:\n%s", top)
 	}
 }
@@ -276,11 +276,11 @@ func TestExplainAgreesWithGet(t *testing.T) {
 	for step := range 80 {
 		path := pick("/page", "/page?a=1", "/p%61ge", "/vary", "/vary", "/cart", "/bypass", "/closed")
 		if rng.IntN(10) == 0 {
-			v.edge(t, 0, "purge", pick("--soft", "--wait"), "http://www.example.com"+path)
+			v.runEdge(t, 0, "purge", pick("--soft", "--wait"), "http://www.example.com"+path)
 		}
 		request := []string{"http://" + v.nodes[0].http + path, "-H", "Host: www.example.com",
 			"-H", pick("Accept-Language: de", "Accept-Language: en", "Authorization: Bearer x", "Cookie: a=b", "Accept-Encoding: br", "Cache-Control: no-cache")}
-		explained := v.edge(t, 0, append([]string{"explain"}, request...)...)
+		explained := v.runEdge(t, 0, append([]string{"explain"}, request...)...)
 		got, _, _ := run(t, filepath.Join(binDir, "edge"), append([]string{"get"}, request...)...)
 		hit := strings.Contains(got, "a; hit")
 		if hit != strings.Contains(explained, "serves from cache") {
@@ -303,7 +303,7 @@ func TestPurgeWaitCountsAllNodes(t *testing.T) {
 		for _, node := range []int{1, 2} { // each is alone in its PoP, so node 0 gets no copy
 			eventually(t, "the page is a hit", func() bool { return strings.Contains(v.get(t, node, "/page").Get("Cache-Status"), "; hit") })
 		}
-		out = v.edge(t, 0, "purge", "--wait", "www.example.com/page")
+		out = v.runEdge(t, 0, "purge", "--wait", "www.example.com/page")
 		return !strings.Contains(out, "no final count")
 	})
 	if wantAll(t, out, `(applied|swept) +2 +(about )?0 +3 of 3\n`); strings.Contains(out, "nothing") {

@@ -23,7 +23,7 @@ func TestCollectorWithShutWindows(t *testing.T) {
 	t.Setenv("GOGC", "5")
 	t.Setenv("GOMAXPROCS", "8")
 	n, _ := startConfigured(t, strings.NewReplacer("stall_timeout: 2s", "stall_timeout: 500ms", "bytes: 64MiB", "bytes: 16MiB").Replace(attackConfig))
-	v := &victim{node: n, tls: clientTLSConfig(t, n)}
+	v := &attackTarget{node: n, tls: clientTLSConfig(t, n)}
 	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Second)
 	defer cancel()
 	var clients sync.WaitGroup
@@ -45,7 +45,7 @@ func TestCollectorWithShutWindows(t *testing.T) {
 // requestWithZeroWindow sends 100 requests for four new URLs with an initial window of zero, and closes
 // the connection after a while. In every third round, it first opens the windows and resets half of the
 // streams.
-func (v *victim) requestWithZeroWindow(ctx context.Context, round int64) {
+func (v *attackTarget) requestWithZeroWindow(ctx context.Context, round int64) {
 	conn, err := dialTLS(ctx, v.node, v.tls, "h2")
 	if err != nil {
 		return
@@ -53,7 +53,7 @@ func (v *victim) requestWithZeroWindow(ctx context.Context, round int64) {
 	defer conn.Close()
 	out := bufio.NewWriterSize(conn, 16<<10)
 	f := &h2Flood{Framer: http2.NewFramer(out, conn)}
-	f.encoder = hpack.NewEncoder(&f.block)
+	f.encoder = hpack.NewEncoder(&f.headerBlock)
 	_, _ = out.WriteString(http2.ClientPreface) // Flush returns any error
 	_ = f.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: 0})
 	read := make(chan struct{})

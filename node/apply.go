@@ -15,7 +15,7 @@ import (
 
 // checkConfig validates next without applying it.
 func (n *node) checkConfig(next *config.Config) error {
-	if n.state.current() == phaseStarting {
+	if n.state.currentPhase() == phaseStarting {
 		return errors.New("the node is still starting: try again when it is ready")
 	}
 	if n.server == nil { // DNS-only node
@@ -56,7 +56,7 @@ func (n *node) apply(next *config.Config) error {
 	}
 	n.logConfigWarnings(next)
 	if n.server == nil { // DNS-only node
-		return errors.Join(n.admin.Apply(next.Admin), setLevel(n.level, next.Log.Level))
+		return errors.Join(n.admin.Apply(next.Admin), setLevel(n.logLevel, next.Log.Level))
 	}
 	table, err := n.routeTableFor(next)
 	if err != nil {
@@ -90,14 +90,14 @@ func (n *node) apply(next *config.Config) error {
 		}
 		n.peers.Apply(peerConfig(next))
 	}
-	if err := setLevel(n.level, next.Log.Level); err != nil {
+	if err := setLevel(n.logLevel, next.Log.Level); err != nil {
 		return err
 	}
 	n.cache.Purges().AdvanceOrderTo(order)
 	table.SetLayouts(origin.Layouts(next.Origins))
 	table.SetRuleStats(&n.ruleStats)
 	n.applySites(next, table)
-	n.table.Store(table)
+	n.routeTable.Store(table)
 	return nil
 }
 

@@ -14,8 +14,8 @@ import (
 
 // fakeBucket is an S3 server that requires signed requests. Each object's content is its key.
 type fakeBucket struct {
-	settings string // YAML for an origin that uses this bucket
-	revoked  atomic.Bool
+	originYAML string // YAML for an origin that uses this bucket
+	keyRevoked atomic.Bool
 }
 
 func startFakeBucket(t *testing.T, keys ...string) *fakeBucket {
@@ -31,7 +31,7 @@ func startFakeBucket(t *testing.T, keys ...string) *fakeBucket {
 		case !signed && key == "/live":
 		case !signed:
 			fail(403, "AccessDenied")
-		case b.revoked.Load():
+		case b.keyRevoked.Load():
 			fail(403, "InvalidAccessKeyId")
 		case !utf8.ValidString(key): // as MinIO does
 			fail(403, "SignatureDoesNotMatch")
@@ -47,14 +47,14 @@ func startFakeBucket(t *testing.T, keys ...string) *fakeBucket {
 		}
 	}))
 	t.Cleanup(s.Close)
-	b.settings = "url: " + s.URL + "/bucket, s3: {region: eu-west-1, key: AKIA, secret_file: DIR/secret}"
+	b.originYAML = "url: " + s.URL + "/bucket, s3: {region: eu-west-1, key: AKIA, secret_file: DIR/secret}"
 	return b
 }
 
 func TestRevokedBucketKeyIsAnOriginFailure(t *testing.T) {
 	b := startFakeBucket(t, "a")
 	s := startRuleSite(t, `
-origins: {b: {`+b.settings+`}, web: {url: WEB}}
+origins: {b: {`+b.originYAML+`}, web: {url: WEB}}
 hosts:
   - {names: [a.test], origin: b, cache: {stale_if_error: 1h}}
   - {names: [bypass.test], origin: b, cache: {bypass: true}}
@@ -68,21 +68,21 @@ hosts:
 	s.expect("a.test", "GET /a > 200", "GET /b > 404 | saw 404 Not Found: NoSuchKey | unseen /bucket | Vary: *Origin*",
 		"GET /b | Origin: https://app.test > 404 | Access-Control-Allow-Origin: https://app.test")
 	reported(false)
-	b.revoked.Store(true)
+	b.keyRevoked.Store(true)
 	s.expect("a.test", "GET /a > 200 | saw a", "GET /c > 502 | Proxy-Status: *proxy_configuration_error")
 	s.expect("bypass.test", "HEAD /a > 502")
 	s.expect("backup.test", "GET /a > 200 | X-Origin: web")
 	reported(true)
-	b.revoked.Store(false)
+	b.keyRevoked.Store(false)
 	s.expect("bypass.test", "HEAD /a > 200")
 	reported(false)
 }
 
 func TestOnlyTheOperatorCausesBucketProblems(t *testing.T) {
 	b := startFakeBucket(t)
-	at := func(path string) string { return strings.Replace(b.settings, "/bucket", path, 1) }
+	at := func(path string) string { return strings.Replace(b.originYAML, "/bucket", path, 1) }
 	s := startRuleSite(t, `
-origins: {b: {`+b.settings+`}, root: {`+at("")+`}, typo: {`+at("/typo")+`}}
+origins: {b: {`+b.originYAML+`}, root: {`+at("")+`}, typo: {`+at("/typo")+`}}
 hosts: [{names: [a.test], origin: b, routes: [{path: /any/*, origin: root}, {path: /typo, origin: typo}]}]`, "secret")
 	s.expect("a.test", "GET /m%FCller.jpg > 404", "GET /any/a > 404", "GET /typo > 502")
 	if all := fmt.Sprint(s.problems()); strings.Count(all, "rejects") != 1 || !strings.Contains(all, "NoSuchBucket") {
@@ -95,7 +95,7 @@ func TestBucketHealthChecks(t *testing.T) {
 	checks := map[string]string{"object": "path: /ok", "full": "path: /bucket/ok", "anonymous": "path: /live", "denied": "statuses: [403]", "missing": "path: /no"}
 	yaml := "hosts: [{names: [a.test], origin: object}]\norigins:"
 	for name, check := range checks {
-		yaml += fmt.Sprintf("\n  %s: {%s, health: {type: http, interval: 1m, timeout: 30s, %s}}", name, b.settings, check)
+		yaml += fmt.Sprintf("\n  %s: {%s, health: {type: http, interval: 1m, timeout: 30s, %s}}", name, b.originYAML, check)
 	}
 	for name, p := range startRuleSite(t, yaml, "secret").origin.Pools() {
 		for deadline := time.Now().Add(time.Minute); !p.State().Endpoints[0].Probed; <-time.After(5 * time.Millisecond) {
@@ -112,7 +112,7 @@ func TestBucketHealthChecks(t *testing.T) {
 func TestBucketReadsPlusAsSpace(t *testing.T) {
 	b := startFakeBucket(t, "a b", "c++", "x y", "x+y", "staff only/a", "d/top secret.pdf")
 	startRuleSite(t, `
-origins: {b: {`+b.settings+`}}
+origins: {b: {`+b.originYAML+`}}
 hosts:
   - names: [a.test]
     origin: b

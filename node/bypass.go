@@ -15,9 +15,9 @@ const bypassLinesMax = 1024
 // bypassPositionCache caches the results of bypassLine for one configuration. The zero value is ready
 // to use.
 type bypassPositionCache struct {
-	mu    sync.Mutex
-	cfg   *config.Config
-	lines map[routeIdentity]string
+	mu              sync.Mutex
+	cfg             *config.Config
+	positionByRoute map[routeIdentity]string
 }
 
 type routeIdentity struct {
@@ -29,14 +29,14 @@ type routeIdentity struct {
 func (b *bypassPositionCache) lookup(cfg *config.Config, r *route.Route) string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.cfg != cfg || len(b.lines) >= bypassLinesMax {
-		b.cfg, b.lines = cfg, map[routeIdentity]string{}
+	if b.cfg != cfg || len(b.positionByRoute) >= bypassLinesMax {
+		b.cfg, b.positionByRoute = cfg, map[routeIdentity]string{}
 	}
 	id := routeIdentity{r.Host, r.Pattern, r.HostIndex, r.MatchedRules}
-	line, ok := b.lines[id]
+	line, ok := b.positionByRoute[id]
 	if !ok {
 		line = bypassLine(cfg, r)
-		b.lines[id] = line
+		b.positionByRoute[id] = line
 	}
 	return line
 }

@@ -39,7 +39,7 @@ func (n *node) copyingCertificates() bool { return n.certs != nil && !n.certs.Re
 
 // certificatesForAdmin returns nil while the node starts, and on a DNS-only node.
 func (n *node) certificatesForAdmin() admin.Certificates {
-	if n.state.current() == phaseStarting || n.certs == nil {
+	if n.state.currentPhase() == phaseStarting || n.certs == nil {
 		return nil
 	}
 	return n.certs

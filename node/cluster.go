@@ -84,7 +84,7 @@ func (n *node) healthReport() cluster.Report {
 		Cold:     n.coldStart.isCold(objects),
 		Position: n.replicator.PositionHash(),
 	}
-	if probes := n.probes.lastResults.Load(); probes != nil {
+	if probes := n.selfProbes.lastResults.Load(); probes != nil {
 		r.Probes = *probes
 	}
 	return r
@@ -137,7 +137,7 @@ func (n *node) announcePhase() {
 	phase := cluster.Serving
 	fenced, _, _ := n.replicator.FenceState()
 	switch {
-	case n.state.current() == phaseStarting:
+	case n.state.currentPhase() == phaseStarting:
 		phase = cluster.Joining
 	case n.state.phaseName() == phaseDraining.String():
 		phase = cluster.Draining

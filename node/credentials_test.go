@@ -46,16 +46,16 @@ hosts:
 		"GET /a | X-Forwarded-For: 192.0.2.7 > 200"+wantCacheHit,
 		"PURGE /a | X-Forwarded-For: 192.0.2.8 > 403", "PURGE /a > 200", "GET /a"+aliceAuthHeader+" > 200"+wantCacheStored)
 
-	s.write("users=# staff\nplain-password")
+	s.writeFiles("users=# staff\nplain-password")
 	if err := s.reload(t.Context()); err == nil || !strings.Contains(err.Error(), "users:2") || strings.Contains(err.Error(), "plain-password") {
 		t.Errorf("reload with a broken file: %v", err)
 	}
-	s.write("users=alice:!" + aliceHash + "\ncarol:plain-password\nbob:" + bobHash)
+	s.writeFiles("users=alice:!" + aliceHash + "\ncarol:plain-password\nbob:" + bobHash)
 	if err := s.reload(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	s.expect("a.test", "GET /a"+aliceAuthHeader+" > 401", "GET /a"+bobAuthHeader+" > 200")
-	s.write("users=")
+	s.writeFiles("users=")
 	if err := s.reload(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -110,7 +110,7 @@ func (n *node) runDNS(ctx context.Context) error {
 // checkServesDNS returns the reason why the responder cannot be queried, or nil.
 func (n *node) checkServesDNS() error {
 	switch {
-	case n.state.current() == phaseStarting:
+	case n.state.currentPhase() == phaseStarting:
 		return admin.ErrStarting
 	case n.dns == nil:
 		return errors.New("this node does not serve DNS: configure dns.listen and dns.zones")

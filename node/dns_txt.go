@@ -49,7 +49,7 @@ func (n *node) openTXTRecords() {
 
 // txtRecordsForAdmin implements admin.Sources.TXTRecords.
 func (n *node) txtRecordsForAdmin() admin.TXTStore {
-	if n.state.current() == phaseStarting || n.dns == nil && n.cluster == nil {
+	if n.state.currentPhase() == phaseStarting || n.dns == nil && n.cluster == nil {
 		return nil
 	}
 	return &n.txtRecords
@@ -92,7 +92,7 @@ func (t *txtRecords) updateResponder() {
 
 // check validates a record. Its zone is checked only if this node has a responder, because other nodes
 // do not know the zones.
-func (t *txtRecords) check(record *dnsgeo.TXTRecord) error {
+func (t *txtRecords) validateRecord(record *dnsgeo.TXTRecord) error {
 	if t.n.dns != nil {
 		return t.n.dns.CheckTXT(record, time.Now())
 	}
@@ -100,7 +100,7 @@ func (t *txtRecords) check(record *dnsgeo.TXTRecord) error {
 }
 
 // change stores the records in set, which must have been validated, and then deletes those in drop.
-func (t *txtRecords) change(set, drop []dnsgeo.TXTRecord) error {
+func (t *txtRecords) setAndDelete(set, drop []dnsgeo.TXTRecord) error {
 	defer t.updateResponder()
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -165,7 +165,7 @@ func (t *txtRecords) put(r admin.TXTRecord, add bool) error {
 	var set []dnsgeo.TXTRecord
 	for _, v := range r.Values {
 		record := dnsgeo.TXTRecord{Name: r.Name, Value: v, Expires: r.Expires}
-		if err := t.check(&record); err != nil {
+		if err := t.validateRecord(&record); err != nil {
 			return err
 		}
 		set = append(set, record)
@@ -176,16 +176,16 @@ func (t *txtRecords) put(r admin.TXTRecord, add bool) error {
 		return err
 	}
 	if add {
-		return t.change(set, nil)
+		return t.setAndDelete(set, nil)
 	}
 	drop := slices.DeleteFunc(t.byName(r.Name), func(old dnsgeo.TXTRecord) bool { return slices.Contains(r.Values, old.Value) })
-	return t.change(set, drop)
+	return t.setAndDelete(set, drop)
 }
 
 // Delete removes all records of a name, and reports whether there were any.
 func (t *txtRecords) Delete(name string) (bool, error) {
 	drop := t.byName(name)
-	return len(drop) > 0, t.change(nil, drop)
+	return len(drop) > 0, t.setAndDelete(nil, drop)
 }
 
 // All returns the records, grouped by name.
@@ -207,7 +207,7 @@ func (t *txtRecords) All() []admin.TXTRecord {
 // Present adds the record for an ACME DNS-01 challenge, and waits until all live nodes have it.
 func (t *txtRecords) Present(ctx context.Context, name, value string) error {
 	record := dnsgeo.TXTRecord{Name: name, Value: value, Expires: time.Now().Add(challengeLifetime)}
-	if err := t.check(&record); err != nil {
+	if err := t.validateRecord(&record); err != nil {
 		return err
 	}
 	created := time.Now()
@@ -224,7 +224,7 @@ func (t *txtRecords) add(record dnsgeo.TXTRecord) error {
 	if err := t.checkLimits(record.Name, 1, true); err != nil {
 		return err
 	}
-	return t.change([]dnsgeo.TXTRecord{record}, nil)
+	return t.setAndDelete([]dnsgeo.TXTRecord{record}, nil)
 }
 
 // waitForNodes waits until the other live nodes have all facts set before the time created. A node that
@@ -272,7 +272,7 @@ func unsyncedMembers(members []cluster.Member, created time.Time) (names []strin
 // CleanUp removes a record that Present added.
 func (t *txtRecords) CleanUp(name, value string) error {
 	drop := slices.DeleteFunc(t.byName(name), func(record dnsgeo.TXTRecord) bool { return record.Value != value })
-	return t.change(nil, drop)
+	return t.setAndDelete(nil, drop)
 }
 
 // CanPresent returns an error if a TXT record with this name would not be served.
@@ -280,5 +280,5 @@ func (t *txtRecords) CanPresent(name string) error {
 	if t.n.dns == nil && t.n.cluster == nil {
 		return errors.New("the name needs DNS-01, but this node has neither a DNS server nor a cluster")
 	}
-	return t.check(&dnsgeo.TXTRecord{Name: name, Value: "check", Expires: time.Now().Add(challengeLifetime)})
+	return t.validateRecord(&dnsgeo.TXTRecord{Name: name, Value: "check", Expires: time.Now().Add(challengeLifetime)})
 }

@@ -87,7 +87,7 @@ func TestTXTRecordsWithoutCluster(t *testing.T) {
 	for i := len(n.txtRecords.list()); i < dnsgeo.TXTRecordsMax; i++ {
 		more = append(more, dnsgeo.TXTRecord{Name: fmt.Sprintf("_%d.cdn.example.", i), Value: "v", Expires: until})
 	}
-	if err := n.txtRecords.change(more, nil); err != nil {
+	if err := n.txtRecords.setAndDelete(more, nil); err != nil {
 		t.Fatal(err)
 	}
 	err = put("_d.cdn.example", "v")

@@ -16,7 +16,7 @@ import (
 
 // dnsProblems lists the reasons why this node's DNS may not send clients to their nearest PoP.
 func (n *node) dnsProblems() (all []view.Problem) {
-	if n.state.current() == phaseStarting {
+	if n.state.currentPhase() == phaseStarting {
 		return nil
 	}
 	if cfg := n.reloader.Current(); cfg.MissingCoordinate() != "" {

@@ -60,7 +60,7 @@ func TestPrivateAddressOfAnotherNode(t *testing.T) {
 func TestStartingIsNotReportedAsMissingDNS(t *testing.T) {
 	n := new(node)
 	for _, p := range []phase{phaseStarting, phaseServing} {
-		n.state.enter(p)
+		n.state.setPhase(p)
 		_, located := n.locate("192.0.2.1", "")
 		_, world := n.popsByCountry(t.Context(), "")
 		for _, err := range []error{located, world} {

@@ -36,7 +36,7 @@ hosts: [{names: ["*"], origin: web}]
 		var both sync.WaitGroup
 		for _, on := range []bool{true, false} {
 			both.Go(func() {
-				if err := n.drain(on); err != nil {
+				if err := n.setDrained(on); err != nil {
 					t.Error(err)
 				}
 			})
@@ -51,8 +51,8 @@ hosts: [{names: ["*"], origin: web}]
 			t.Fatalf("told %v, is %v", got, want)
 		}
 	}
-	n.state.enter(phaseDraining)
-	if err := n.drain(false); err == nil || !strings.Contains(err.Error(), "the node is draining") {
+	n.state.setPhase(phaseDraining)
+	if err := n.setDrained(false); err == nil || !strings.Contains(err.Error(), "the node is draining") {
 		t.Errorf("undrain while the node stops: %v", err)
 	}
 }

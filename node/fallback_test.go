@@ -95,7 +95,7 @@ hosts: [{names: [files.test], origin: files}, {names: [web.test], origin: web}]`
 		"GET /docs/ > 200 | saw d/docs.html", "GET /docs/a?b > 200 | saw d/docs/a.html", "GET /blog > 301 | Location: /blog/",
 		"GET /users/7 > 200 | saw d/index.html | Content-Type: text/html*", "GET /.env > 200 | saw d/index.html",
 		"GET /../outside > 200 | saw d/index.html", "POST /users/7 > 405")
-	s.write("d/users/7")
+	s.writeFiles("d/users/7")
 	s.expect("files.test", "GET /users/7 > 200 | saw d/users/7")
 	s.expect("web.test", "GET /a?b > 200 | saw GET /v2/a?b", "GET /?b | X-Say: :status: 403 > 403 | saw GET /index.html?b",
 		"GET /b | X-Say: :status: 500 > 500 | saw GET /v2/b", "POST /a | X-Say: :status: 404 > 404 | saw POST /a")

@@ -21,15 +21,15 @@ type keyRulesNode struct {
 	t              *testing.T
 	origin         string
 	originRequests atomic.Int64
-	file           string
-	data           string
+	configFile     string
+	dataDir        string
 	n              *node
 	stop           func()
 }
 
 func newKeyRulesNode(t *testing.T) *keyRulesNode {
 	dir := t.TempDir()
-	r := &keyRulesNode{t: t, file: filepath.Join(dir, "edge.yaml"), data: filepath.Join(dir, "data")}
+	r := &keyRulesNode{t: t, configFile: filepath.Join(dir, "edge.yaml"), dataDir: filepath.Join(dir, "data")}
 	backend := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Cache-Control", "max-age=3600")
 		fmt.Fprint(w, r.originRequests.Add(1))
@@ -47,11 +47,11 @@ data: %q
 store: {disk: [{path: %q, bytes: 64MiB}]}
 origins: {o: {url: %q}}
 hosts: [{names: ["*"], origin: o, cache: {key: %s}}]
-`, r.data, filepath.Join(r.data, "cache"), r.origin, key)
-	if err := os.WriteFile(r.file, []byte(text), 0o600); err != nil {
+`, r.dataDir, filepath.Join(r.dataDir, "cache"), r.origin, key)
+	if err := os.WriteFile(r.configFile, []byte(text), 0o600); err != nil {
 		r.t.Fatal(err)
 	}
-	cfg, err := config.Load(r.file)
+	cfg, err := config.Load(r.configFile)
 	if err != nil {
 		r.t.Fatal(err)
 	}
@@ -61,10 +61,10 @@ hosts: [{names: ["*"], origin: o, cache: {key: %s}}]
 func (r *keyRulesNode) start(key string) {
 	r.t.Helper()
 	cfg := r.write(key)
-	r.n = &node{level: new(slog.LevelVar), log: slog.New(slog.DiscardHandler)}
+	r.n = &node{logLevel: new(slog.LevelVar), log: slog.New(slog.DiscardHandler)}
 	ctx, cancel := context.WithCancel(r.t.Context())
 	done := make(chan error, 1)
-	go func() { done <- r.n.serve(ctx, cfg, r.file, nil) }()
+	go func() { done <- r.n.serve(ctx, cfg, r.configFile, nil) }()
 	stopped := false
 	r.stop = func() {
 		if stopped {
@@ -73,7 +73,7 @@ func (r *keyRulesNode) start(key string) {
 		stopped = true
 		// Objects that are not yet on disk would not survive the restart.
 		r.waitFor("what is stored is on disk", func() bool {
-			return r.n.state.current() != phaseServing || r.n.store.Stats().CopiesPending == 0
+			return r.n.state.currentPhase() != phaseServing || r.n.store.Stats().CopiesPending == 0
 		})
 		cancel()
 		if err := <-done; err != nil {
@@ -81,7 +81,7 @@ func (r *keyRulesNode) start(key string) {
 		}
 	}
 	r.t.Cleanup(r.stop)
-	r.waitFor("it serves", func() bool { return r.n.state.current() == phaseServing })
+	r.waitFor("it serves", func() bool { return r.n.state.currentPhase() == phaseServing })
 }
 
 func (r *keyRulesNode) reload(key string) {
@@ -129,7 +129,7 @@ func (r *keyRulesNode) get(target string) (fetched bool) {
 func (r *keyRulesNode) purge(target string) {
 	r.t.Helper()
 	var response any
-	newAdminClient(r.t, r.n, r.data).call("POST", "/v1/purges", fmt.Sprintf(`{"urls":["http://a.test%s"]}`, target), "", 202, &response)
+	newAdminClient(r.t, r.n, r.dataDir).call("POST", "/v1/purges", fmt.Sprintf(`{"urls":["http://a.test%s"]}`, target), "", 202, &response)
 }
 
 const keyAllParameters, keyWithoutUTM = `{}`, `{query: {deny: [utm_*]}}`
@@ -188,7 +188,7 @@ func TestLostKeyRulesInvalidateCache(t *testing.T) {
 	r := newKeyRulesNode(t)
 	r.start(keyWithoutUTM)
 	r.get("/a")
-	file := filepath.Join(r.data, keyRulesFile)
+	file := filepath.Join(r.dataDir, keyRulesFile)
 	for _, text := range []string{"", "{", `{"version":1`} {
 		r.stop()
 		if err := os.Remove(file); err != nil {
@@ -213,7 +213,7 @@ func TestLostKeyRulesInvalidateCache(t *testing.T) {
 	if err := os.WriteFile(file, []byte(`{"version":2}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := (&node{level: new(slog.LevelVar), log: slog.New(slog.DiscardHandler)}).serve(t.Context(), r.write(keyWithoutUTM), r.file, nil); err == nil {
+	if err := (&node{logLevel: new(slog.LevelVar), log: slog.New(slog.DiscardHandler)}).serve(t.Context(), r.write(keyWithoutUTM), r.configFile, nil); err == nil {
 		t.Error("a newer version was read")
 	}
 }
@@ -237,10 +237,10 @@ func TestLegacyKeyRules(t *testing.T) {
 		r.get("/b?id=1")
 		log := r.n.purges.Incarnation()
 		r.stop()
-		if err := os.Remove(filepath.Join(r.data, keyRulesFile)); err != nil {
+		if err := os.Remove(filepath.Join(r.dataDir, keyRulesFile)); err != nil {
 			t.Fatal(err)
 		}
-		legacy := filepath.Join(r.data, legacyKeyRulesFile)
+		legacy := filepath.Join(r.dataDir, legacyKeyRulesFile)
 		if err := os.WriteFile(legacy, fmt.Appendf(nil, `{"version":1,"log":"%s","rules":[%s]}`, log, tt.rules), 0o600); err != nil {
 			t.Fatal(err)
 		}

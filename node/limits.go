@@ -17,7 +17,7 @@ import (
 // limit describes a counter that grows when a limit is reached.
 type limit struct {
 	metric      string
-	label       string // the value of one of the counter's labels; "" matches all
+	labelValue  string // the value of one of the counter's labels; "" matches all
 	description string // the effect and its cause
 	// remedy names the configuration key that raises the limit, if there is one. In remedy and
 	// description, NAME stands for the counter's origin, stream or directory.
@@ -34,7 +34,7 @@ const (
 	remedyCheckDisk = "see the log and check the disk; lost objects are fetched again"
 )
 
-var limits = []limit{
+var monitoredLimits = []limit{
 	// Memory.
 	{"edge_memory_cache_halved_total", "", "the memory cache is halved: memory is low", remedyRaiseMemoryLimit},
 	{"edge_requests_refused_total", "memory", "requests are refused: memory is low", remedyRaiseMemoryLimit},
@@ -152,9 +152,9 @@ func limitTotals(samples func(emitter)) map[limitInstance]float64 {
 		if s.Value == 0 {
 			return
 		}
-		for i := range limits {
-			if name, ok := limits[i].match(&s); ok {
-				totals[limitInstance{&limits[i], name}] += s.Value
+		for i := range monitoredLimits {
+			if name, ok := monitoredLimits[i].match(&s); ok {
+				totals[limitInstance{&monitoredLimits[i], name}] += s.Value
 			}
 		}
 	})
@@ -168,11 +168,11 @@ func (l *limit) match(s *admin.Sample) (name string, ok bool) {
 	for _, label := range s.Labels {
 		if label.Name == "origin" || label.Name == "stream" || label.Name == "directory" {
 			name = label.Value
-		} else if label.Value == l.label {
+		} else if label.Value == l.labelValue {
 			ok = true
 		}
 	}
-	return name, ok || l.label == ""
+	return name, ok || l.labelValue == ""
 }
 
 // problems reads the counters and returns the limits that were reached recently.

@@ -34,10 +34,10 @@ func hasKey(t reflect.Type, path []string) bool {
 func TestLimitsNameRealCountersAndKeys(t *testing.T) {
 	n, _ := startNode(t, func(http.ResponseWriter, *http.Request) {})
 	var samples []admin.Sample
-	n.samples(func(s admin.Sample) { samples = append(samples, s) })
-	for _, l := range limits {
+	n.emitMetrics(func(s admin.Sample) { samples = append(samples, s) })
+	for _, l := range monitoredLimits {
 		if !slices.ContainsFunc(samples, func(s admin.Sample) bool { _, ok := l.match(&s); return ok && s.Kind == admin.Counter }) {
-			t.Errorf("no counter %s with the label value %q", l.metric, l.label)
+			t.Errorf("no counter %s with the label value %q", l.metric, l.labelValue)
 		}
 		for _, key := range regexp.MustCompile(`\w+(\.\w+)+`).FindAllString(l.remedy, -1) {
 			if !hasKey(reflect.TypeFor[config.Config](), strings.Split(key, ".")) {

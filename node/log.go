@@ -12,7 +12,7 @@ import (
 // openLog starts the node's log and makes it the default logger, so that libraries use it too.
 func (n *node) openLog(out io.Writer, text bool) {
 	n.logWriter = newLogWriter(out)
-	n.log = newLog(n.logWriter, text, n.level)
+	n.log = newLog(n.logWriter, text, n.logLevel)
 	slog.SetDefault(n.log)
 	go n.logWriter.run(n.log)
 }

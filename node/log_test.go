@@ -45,7 +45,7 @@ func TestLibrariesWriteToNodeLog(t *testing.T) {
 		log.SetFlags(flags)
 	}()
 	var b bytes.Buffer
-	n := &node{level: new(slog.LevelVar)}
+	n := &node{logLevel: new(slog.LevelVar)}
 	n.openLog(&b, false)
 	log.Printf("failed to sufficiently increase receive buffer size")
 	n.logWriter.close()

@@ -42,11 +42,11 @@ func (w *logWriter) Write(line []byte) (int, error) {
 		return len(line), nil
 	}
 	w.pendingLines = append(w.pendingLines, line...)
-	w.signal()
+	w.wakeWriter()
 	return len(line), nil
 }
 
-func (w *logWriter) signal() {
+func (w *logWriter) wakeWriter() {
 	select {
 	case w.wake <- struct{}{}:
 	default:
@@ -83,7 +83,7 @@ func (w *logWriter) run(log *slog.Logger) {
 func (w *logWriter) close() {
 	w.mu.Lock()
 	w.closed = true
-	w.signal()
+	w.wakeWriter()
 	w.mu.Unlock()
 	deadline := time.NewTimer(logStopTimeout)
 	defer deadline.Stop()

@@ -14,9 +14,9 @@ import (
 )
 
 // nodes lists the cluster's members for the admin API.
-func (n *node) nodes() admin.NodeList {
+func (n *node) listNodes() admin.NodeList {
 	list := admin.NodeList{Nodes: []admin.Node{}}
-	if n.state.current() == phaseStarting || n.cluster == nil {
+	if n.state.currentPhase() == phaseStarting || n.cluster == nil {
 		return list
 	}
 	list.Clustered = true
@@ -66,7 +66,7 @@ func describeNode(m *cluster.Member) admin.Node {
 
 // changeNodes takes a node or PoP out of service, returns it to service, or declares a node gone.
 func (n *node) changeNodes(change admin.NodeChange) error {
-	if n.state.current() == phaseStarting || n.cluster == nil {
+	if n.state.currentPhase() == phaseStarting || n.cluster == nil {
 		return errors.New("this node is not in a cluster: see the cluster section of the configuration")
 	}
 	facts := n.cluster.Facts()
@@ -105,7 +105,7 @@ func (n *node) isRunning(name string) bool {
 
 // outOfServiceError returns why this node cannot be a member of its cluster, or nil.
 func (n *node) outOfServiceError() *string {
-	if n.state.current() != phaseStarting && n.cluster != nil {
+	if n.state.currentPhase() != phaseStarting && n.cluster != nil {
 		if err := n.cluster.SizeLimitError(); err != nil {
 			return new(err.Error())
 		}
@@ -131,7 +131,7 @@ func (n *node) outOfServiceFactKey(target string) (string, error) {
 
 // replicateRevocation replicates the revocation of a token to the cluster.
 func (n *node) replicateRevocation(hash, name string) error {
-	if n.state.current() == phaseStarting || n.cluster == nil {
+	if n.state.currentPhase() == phaseStarting || n.cluster == nil {
 		return nil
 	}
 	return n.cluster.Facts().Set(cluster.KindRevoked, hash, []byte(name), time.Time{})

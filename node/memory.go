@@ -43,7 +43,9 @@ type memoryUse struct {
 
 // ceiling is the most that the node plans to use. The rest of the limit is for code, the page
 // cache, and growth between measurements.
-func (m memoryUse) ceiling() int64 { return m.limit - m.limit/16 - min(programBytes, m.limit/8) }
+func (m memoryUse) plannedMaxBytes() int64 {
+	return m.limit - m.limit/16 - min(programBytes, m.limit/8)
+}
 
 // heapLimit returns the Go runtime's soft memory limit. If the ceiling allows, it is well above
 // m.uncollectableBytes, because a lower limit frees nothing and keeps the collector running.
@@ -52,18 +54,18 @@ func (m memoryUse) heapLimit() int64 {
 	planned := s.budget + s.budget/4 + s.diskIndexBytes + requestReserveBytes - min(s.offHeapBytes, s.budget) - programBytes
 	stored := min(s.heapBytes+s.diskIndexBytes, m.uncollectableBytes)
 	busy := m.uncollectableBytes + stored/4 + (m.uncollectableBytes-stored)/2
-	return max(min(max(planned, busy), m.ceiling()-m.nonRuntimeBytes), heapLimitMin)
+	return max(min(max(planned, busy), m.plannedMaxBytes()-m.nonRuntimeBytes), heapLimitMin)
 }
 
 // headroom returns the memory available for new work, after reserving space for garbage.
 func (m memoryUse) headroom() int64 {
-	return m.ceiling() - m.nonRuntimeBytes - m.uncollectableBytes - m.uncollectableBytes/4
+	return m.plannedMaxBytes() - m.nonRuntimeBytes - m.uncollectableBytes - m.uncollectableBytes/4
 }
 
 // exhausted reports whether the node is over its ceiling by so much that neither refusing new work nor
 // garbage collection has been enough.
-func (m memoryUse) exhausted() bool {
-	return m.nonRuntimeBytes+m.uncollectableBytes > m.ceiling() && m.nonRuntimeBytes+m.runtimeBytes > m.ceiling()+m.limit/64
+func (m memoryUse) isExhausted() bool {
+	return m.nonRuntimeBytes+m.uncollectableBytes > m.plannedMaxBytes() && m.nonRuntimeBytes+m.runtimeBytes > m.plannedMaxBytes()+m.limit/64
 }
 
 // fitMemoryTierToCgroup reduces the memory tier if it would leave too little of a control group's limit

@@ -32,8 +32,8 @@ func TestMemoryUse(t *testing.T) {
 		{"no room at all", full, 1024, 1000, 10, 32, true, true},
 	} {
 		m := memoryUse{store: tt.store, limit: tt.limit * mib, nonRuntimeBytes: tt.outside * mib, uncollectableBytes: tt.needed * mib, runtimeBytes: tt.needed * mib}
-		if m.heapLimit() != tt.heapLimit*mib || m.headroom() < 0 != tt.low || m.exhausted() != tt.exhausted {
-			t.Errorf("%s: heap limit %d MiB, room %d MiB, exhausted %v", tt.name, m.heapLimit()/mib, m.headroom()/mib, m.exhausted())
+		if m.heapLimit() != tt.heapLimit*mib || m.headroom() < 0 != tt.low || m.isExhausted() != tt.exhausted {
+			t.Errorf("%s: heap limit %d MiB, room %d MiB, exhausted %v", tt.name, m.heapLimit()/mib, m.headroom()/mib, m.isExhausted())
 		}
 	}
 }

@@ -33,10 +33,10 @@ type memoryGuard struct {
 	headroom         atomic.Int64
 
 	mu              sync.Mutex   // guards the fields below and serializes resizing the store
-	config          store.Config // before halving
+	configuredStore store.Config // before halving
 	lastLowMemoryAt time.Time    // zero unless the memory tier is halved
 
-	halvings atomic.Uint64
+	tierHalvingCount atomic.Uint64
 }
 
 // slowMeasurements are taken about once a second, outside the loop of guardMemory, which must not wait
@@ -84,7 +84,7 @@ func (n *node) guardMemory(ctx context.Context) error {
 			default:
 			}
 		}
-		if m.exhausted() && collections >= shedAt {
+		if m.isExhausted() && collections >= shedAt {
 			n.server.Shed()
 			shedAt = collections + 2 // by then pools have released the buffers
 		}
@@ -154,8 +154,8 @@ func (g *memoryGuard) resizeStore(apply func(store.Config) error, headroom int64
 		if g.lastLowMemoryAt = now; halved {
 			return nil
 		}
-		g.halvings.Add(1)
-	case halved && now.Sub(g.lastLowMemoryAt) > tierHalvingDuration && headroom > int64(g.config.Memory.Bytes)/8*5:
+		g.tierHalvingCount.Add(1)
+	case halved && now.Sub(g.lastLowMemoryAt) > tierHalvingDuration && headroom > int64(g.configuredStore.Memory.Bytes)/8*5:
 		g.lastLowMemoryAt = time.Time{}
 	default:
 		return nil
@@ -168,12 +168,12 @@ func (g *memoryGuard) resizeStore(apply func(store.Config) error, headroom int64
 func (g *memoryGuard) configureStore(apply func(store.Config) error, cfg store.Config) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.config = cfg
+	g.configuredStore = cfg
 	return apply(g.storeConfig())
 }
 
 func (g *memoryGuard) storeConfig() store.Config {
-	cfg := g.config
+	cfg := g.configuredStore
 	if !g.lastLowMemoryAt.IsZero() {
 		cfg.Memory.Bytes = max(cfg.Memory.Bytes/2, store.MemoryBytesMin)
 	}
@@ -182,5 +182,5 @@ func (g *memoryGuard) storeConfig() store.Config {
 
 func (emit emitter) memoryGuard(g *memoryGuard) {
 	emit.gauge("edge_memory_available_bytes", "Memory left for new connections and requests.", float64(max(g.headroom.Load(), 0)))
-	emit.counter("edge_memory_cache_halved_total", "Times low memory halved the memory cache.", g.halvings.Load())
+	emit.counter("edge_memory_cache_halved_total", "Times low memory halved the memory cache.", g.tierHalvingCount.Load())
 }

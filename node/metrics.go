@@ -22,7 +22,7 @@ import (
 var protocolNames = [...]string{"h1", "h2", "h3"}
 
 // samples emits all metrics of the node.
-func (n *node) samples(to func(admin.Sample)) {
+func (n *node) emitMetrics(to func(admin.Sample)) {
 	emit := emitter(to)
 	if !n.nodeSamples(emit) {
 		return
@@ -37,7 +37,7 @@ func (n *node) samples(to func(admin.Sample)) {
 
 // nodeSamples emits all metrics except the per-origin ones, and reports whether the node serves HTTP.
 func (n *node) nodeSamples(emit emitter) (servesHTTP bool) {
-	emit.build(n.version)
+	emit.buildInfo(n.version)
 	emit.gauge("edge_node_info", "Always 1; alerts take the node's name from it.", 1, admin.Label{Name: "node", Value: n.reloader.Current().Node})
 	ready := 0.0
 	if len(n.notReadyReasons()) == 0 {
@@ -48,7 +48,7 @@ func (n *node) nodeSamples(emit emitter) (servesHTTP bool) {
 	emit.config(n.configStatus())
 	emit.admin(n.admin.Stats())
 	emit.counter("edge_log_lost_total", "Log lines dropped or not written.", n.logWriter.lostLines.Load())
-	if n.state.current() == phaseStarting {
+	if n.state.currentPhase() == phaseStarting {
 		return false // the other components may not exist yet
 	}
 	if n.dns != nil {
@@ -62,9 +62,9 @@ func (n *node) nodeSamples(emit emitter) (servesHTTP bool) {
 		emit.peers(n.peers.Stats())
 	}
 	serverStats := n.server.Stats()
-	shown := hostLabelValues(n.table.Load().Hosts())
+	shown := hostLabelValues(n.routeTable.Load().Hosts())
 	emit.hosts(serverStats.Gate, shown)
-	emit.uncacheable(n.view.Uncacheable(shown))
+	emit.uncacheableCounts(n.view.Uncacheable(shown))
 	emit.server(serverStats.Gate)
 	emit.memoryGuard(&n.memory)
 	emit.access(n.access.Stats())
@@ -132,7 +132,7 @@ func hostLabelValues(configured []string) map[string]bool {
 	return shown
 }
 
-func (emit emitter) uncacheable(counts map[view.HostReason]uint64) {
+func (emit emitter) uncacheableCounts(counts map[view.HostReason]uint64) {
 	for key, n := range counts {
 		emit.counter("edge_uncacheable_responses_total", "Responses that could not be stored, except 5xx.", n,
 			admin.Label{Name: "host", Value: key.Host}, admin.Label{Name: "reason", Value: key.Reason})
@@ -240,7 +240,7 @@ func (emit emitter) admin(s *admin.Stats) {
 	emit.counter("edge_admin_connections_refused_total", "Admin connections closed (limit reached), idle first.", s.ConnectionsRefused.Load())
 }
 
-func (emit emitter) build(version string) {
+func (emit emitter) buildInfo(version string) {
 	emit.gauge("edge_build_info", "Always 1.", 1,
 		admin.Label{Name: "version", Value: version}, admin.Label{Name: "go", Value: runtime.Version()})
 }

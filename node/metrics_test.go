@@ -79,7 +79,7 @@ func startNode(t *testing.T, origin http.HandlerFunc) (n *node, data string) {
 // startServing starts a node in this process and waits until it is serving.
 func startServing(t testing.TB, cfg *config.Config, file string) *node {
 	t.Helper()
-	n := &node{level: new(slog.LevelVar), log: slog.New(slog.DiscardHandler), logWriter: newLogWriter(io.Discard)}
+	n := &node{logLevel: new(slog.LevelVar), log: slog.New(slog.DiscardHandler), logWriter: newLogWriter(io.Discard)}
 	ctx, cancel := context.WithCancel(t.Context())
 	n.state.inServiceCtx, n.state.leaveService = context.WithCancel(ctx)
 	done := make(chan error, 1)
@@ -92,7 +92,7 @@ func startServing(t testing.TB, cfg *config.Config, file string) *node {
 	})
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
-	for deadline := time.After(time.Minute); n.state.current() != phaseServing; {
+	for deadline := time.After(time.Minute); n.state.currentPhase() != phaseServing; {
 		select {
 		case <-tick.C:
 		case <-deadline:

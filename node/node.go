@@ -58,7 +58,7 @@ type Config struct {
 // only one node.
 func Run(ctx context.Context, cfg Config) error {
 	signal.Ignore(syscall.SIGPIPE) // otherwise a broken pipe on stdout or stderr would end the program
-	n := &node{version: cfg.Version, dnsOnly: cfg.DNSOnly, level: new(slog.LevelVar)}
+	n := &node{version: cfg.Version, dnsOnly: cfg.DNSOnly, logLevel: new(slog.LevelVar)}
 	n.state.inServiceCtx, n.state.leaveService = context.WithCancel(ctx)
 	defer n.state.leaveService()
 	n.openLog(os.Stderr, cfg.Log.Format == "text" || cfg.Log.Format == "" && IsTerminal(os.Stderr))
@@ -85,13 +85,13 @@ type node struct {
 	dnsOnly         bool // see Config.DNSOnly
 	log             *slog.Logger
 	logWriter       *logWriter // the output of log
-	level           *slog.LevelVar
+	logLevel        *slog.LevelVar
 	state           state
 	limitMonitor    limitMonitor
 	bypassPositions bypassPositionCache
 	countries       geo.LazyCountries
 	memory          memoryGuard
-	data            *dataDir
+	dataDir         *dataDir
 	tasks           *tasks
 	restarts        restartState
 	reloader        *config.Reloader
@@ -104,11 +104,11 @@ type node struct {
 	replicator      *purge.Replicator
 	cluster         *cluster.Cluster // nil without a cluster
 	peers           *peer.Peers      // nil without a cluster
-	probes          selfProbes
+	selfProbes      selfProbes
 	coldStart       coldStart
 	keyRules        *keyRules
 	store           *store.Tiered
-	table           atomic.Pointer[route.Table]   // replaced by each reload
+	routeTable      atomic.Pointer[route.Table]   // replaced by each reload
 	checkedRoutes   atomic.Pointer[checkedRoutes] // nil outside a reload
 	ruleStats       route.RuleStats
 	sites           *publish.Sites
@@ -136,17 +136,17 @@ func (n *node) openAdmin(cfg *config.Config) (err error) {
 		NotReadyReasons: n.notReadyReasons,
 		Status:          n.status,
 		Problems:        n.clusterProblems, View: n.viewForAdmin,
-		Origins:        n.origins,
+		Origins:        n.originStates,
 		Streams:        n.streamsForAdmin,
 		Config:         n.writeConfig,
 		ScopesPosition: func(token string) string { return n.reloader.Current().ScopesPosition(token) },
-		Reload:         n.reload, Drain: n.drain, ReleaseFence: n.releaseFence,
-		Samples: n.samples,
+		Reload:         n.reload, Drain: n.setDrained, ReleaseFence: n.releaseFence,
+		Samples: n.emitMetrics,
 		Purges:  n.purgesForAdmin,
 		Sites:   n.sitesForAdmin, Preloader: n.preloaderForAdmin, Probe: n.probe,
 		Locate: n.locate, PoPsByCountry: n.popsByCountry, TXTRecords: n.txtRecordsForAdmin,
 		Certificates: n.certificatesForAdmin,
-		Nodes:        n.nodes, ChangeNode: n.changeNodes, AnnounceRevocation: n.replicateRevocation,
+		Nodes:        n.listNodes, ChangeNode: n.changeNodes, AnnounceRevocation: n.replicateRevocation,
 	}, n.log)
 	if err != nil {
 		return err
@@ -161,7 +161,7 @@ func (n *node) open(cfg *config.Config) (err error) {
 		return err
 	}
 	storeConfig := fitMemoryTierToCgroup(cfg.Store, machine.FindGroup().Limit, n.log)
-	n.memory.config = storeConfig
+	n.memory.configuredStore = storeConfig
 	storeConfig.Prepare = cache.Preparer(server.Encoders())
 	if n.store, err = store.Open(storeConfig, n.log); err != nil {
 		return err
@@ -172,7 +172,7 @@ func (n *node) open(cfg *config.Config) (err error) {
 	}
 	table.SetLayouts(origin.Layouts(cfg.Origins))
 	table.SetRuleStats(&n.ruleStats)
-	n.table.Store(table)
+	n.routeTable.Store(table)
 	if n.origin, err = origin.New(cfg.Origins, n.log); err != nil {
 		return err
 	}
@@ -193,9 +193,9 @@ func (n *node) open(cfg *config.Config) (err error) {
 	n.access = access.New()
 	n.streams = stream.New(func() *tls.Config { return n.server.StreamTLS() }, &n.restarts.sockets, n.log)
 	n.server, err = server.New(cfg.Server, server.Hooks{
-		Hooks:    gate.Hooks{Match: n.matchRoute, AddressPurge: n.addressPurgeRoute, Access: n.access.Check, Credentials: n.access, Secrets: n.secrets, Subrequest: n.proxy.Subrequest, Lookup: n.cache.Lookup, Handler: n.interceptPurges(n.cache), AllowsBareRequest: allowsBareRequest, Node: cfg.Node, Country: n.country, LogCountry: n.countryForLog, Observe: n.observe},
-		ClientCA: func(name string) string { return n.table.Load().ClientCA(name) },
-		Draining: func() { n.state.enter(phaseDraining); n.announcePhase() },
+		Hooks:    gate.Hooks{Match: n.matchRoute, AddressPurge: n.addressPurgeRoute, Access: n.access.Check, Credentials: n.access, Secrets: n.hostSecrets, Subrequest: n.proxy.Subrequest, Lookup: n.cache.Lookup, Handler: n.interceptPurges(n.cache), AllowsBareRequest: allowsBareRequest, Node: cfg.Node, Country: n.clientCountry, LogCountry: n.countryForLog, Observe: n.recordRequest},
+		ClientCA: func(name string) string { return n.routeTable.Load().ClientCA(name) },
+		Draining: func() { n.state.setPhase(phaseDraining); n.announcePhase() },
 		Sockets:  &n.restarts.sockets,
 		ACME:     n.certs,
 		Streams:  n.streams,
@@ -210,7 +210,9 @@ func (n *node) open(cfg *config.Config) (err error) {
 }
 
 // country returns a client's country for rules, which need the correct value from the first request on.
-func (n *node) country(client netip.Addr) string { return n.findCountry(client, geo.BuiltinCountry) }
+func (n *node) clientCountry(client netip.Addr) string {
+	return n.findCountry(client, geo.BuiltinCountry)
+}
 
 // countryForLog returns a client's country for the access log, which must not delay requests.
 func (n *node) countryForLog(client netip.Addr) string {
@@ -231,7 +233,7 @@ func (n *node) findCountry(client netip.Addr, builtin func(netip.Addr) string) s
 
 // matchRoute looks up a route in the current table.
 func (n *node) matchRoute(host, target string) (*route.Route, error) {
-	return n.table.Load().Match(host, target)
+	return n.routeTable.Load().Match(host, target)
 }
 
-func (n *node) secrets(host string) route.Secrets { return n.table.Load().Secrets(host) }
+func (n *node) hostSecrets(host string) route.Secrets { return n.routeTable.Load().Secrets(host) }

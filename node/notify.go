@@ -6,7 +6,7 @@ import (
 )
 
 // notify sends a state change to the service manager, if NOTIFY_SOCKET is set. See sd_notify(3).
-func notify(state string) error {
+func notifyServiceManager(state string) error {
 	name := os.Getenv("NOTIFY_SOCKET")
 	if name == "" {
 		return nil

@@ -15,7 +15,7 @@ func TestNotify(t *testing.T) {
 	}
 	defer l.Close()
 	t.Setenv("NOTIFY_SOCKET", name)
-	if err := notify("READY=1"); err != nil {
+	if err := notifyServiceManager("READY=1"); err != nil {
 		t.Fatal(err)
 	}
 	if err := l.SetReadDeadline(time.Now().Add(5 * time.Second)); err != nil {
@@ -27,11 +27,11 @@ func TestNotify(t *testing.T) {
 		t.Errorf("%q, %v", b[:n], err)
 	}
 	t.Setenv("NOTIFY_SOCKET", name+"-that-nobody-reads")
-	if err := notify("READY=1"); err == nil {
+	if err := notifyServiceManager("READY=1"); err == nil {
 		t.Error("no error where nobody listens")
 	}
 	t.Setenv("NOTIFY_SOCKET", "")
-	if err := notify("READY=1"); err != nil {
+	if err := notifyServiceManager("READY=1"); err != nil {
 		t.Errorf("without a manager: %v", err)
 	}
 }

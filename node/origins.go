@@ -9,8 +9,8 @@ import (
 )
 
 // origins returns the state of every configured origin.
-func (n *node) origins() []admin.Origin {
-	if n.state.current() == phaseStarting {
+func (n *node) originStates() []admin.Origin {
+	if n.state.currentPhase() == phaseStarting {
 		return nil
 	}
 	stats := map[string]*origin.Stats{}

@@ -67,8 +67,8 @@ func TestFallbackStatusWithOrigins(t *testing.T) {
 	dead, _ := startStatusOrigin(t, 0)
 	s := startRuleSite(t, `
 origins:
-  bucket: {`+b.settings+`}
-  errors: {`+b.settings+`, try: [/404.html]}
+  bucket: {`+b.originYAML+`}
+  errors: {`+b.originYAML+`, try: [/404.html]}
   files: {directory: DIR/d}
   web: {url: WEB}
   dead: {url: `+dead+`, breaker: {off: true}}

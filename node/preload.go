@@ -14,7 +14,7 @@ import (
 func (n *node) openPreloader(cfg *config.Config) {
 	alone := []preload.Node{{Name: cfg.Node, Serving: true}}
 	p := preload.Config{
-		Self: cfg.Node, Cache: n.cache, Match: n.matchRoute, Capacity: n.storeCapacity, Owner: n.owner, Log: n.log,
+		Self: cfg.Node, Cache: n.cache, Match: n.matchRoute, Capacity: n.storeCapacity, Owner: n.ownerNode, Log: n.log,
 		Nodes: func() []preload.Node { return alone },
 	}
 	if n.cluster != nil {
@@ -34,7 +34,7 @@ func (n *node) preloadNodes() (nodes []preload.Node) {
 }
 
 // owner returns the node in site that owns the response to r, or "" if each node stores its own copy.
-func (n *node) owner(site string, r *message.Request) string {
+func (n *node) ownerNode(site string, r *message.Request) string {
 	if !n.cache.Shareable(r) {
 		return ""
 	}
@@ -53,7 +53,7 @@ func (n *node) storeCapacity() int64 {
 
 // preloaderForAdmin returns nil while the node starts, and on a DNS-only node.
 func (n *node) preloaderForAdmin() *preload.Preloader {
-	if n.state.current() == phaseStarting {
+	if n.state.currentPhase() == phaseStarting {
 		return nil
 	}
 	return n.preloader

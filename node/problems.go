@@ -23,7 +23,7 @@ func (n *node) clusterProblems(ctx context.Context) []view.Problem {
 
 // problems returns the problems of this node.
 func (n *node) problems() (all []view.Problem) {
-	if n.state.current() != phaseStarting && n.server != nil {
+	if n.state.currentPhase() != phaseStarting && n.server != nil {
 		for name, p := range n.origin.Pools() {
 			all = append(all, poolProblems("origin "+name, p.State())...)
 			if r := n.origin.Rejection(name); r != nil {

@@ -35,7 +35,7 @@ func (n *node) openSites(cfg *config.Config) (err error) {
 		return err
 	}
 	n.origin.ServePublished(n.sites)
-	n.applySites(cfg, n.table.Load())
+	n.applySites(cfg, n.routeTable.Load())
 	return nil
 }
 
@@ -78,7 +78,7 @@ func (n *node) hostOf(name string) string {
 
 // sitesForAdmin returns nil while the node starts, and on a DNS-only node.
 func (n *node) sitesForAdmin() *publish.Sites {
-	if n.state.current() == phaseStarting {
+	if n.state.currentPhase() == phaseStarting {
 		return nil
 	}
 	return n.sites

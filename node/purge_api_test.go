@@ -17,9 +17,9 @@ import (
 
 // adminClient sends authenticated requests to a node's admin API.
 type adminClient struct {
-	t     *testing.T
-	base  string
-	token string
+	t       *testing.T
+	baseURL string
+	token   string
 }
 
 func newAdminClient(t *testing.T, n *node, data string) *adminClient {
@@ -33,7 +33,7 @@ func newAdminClient(t *testing.T, n *node, data string) *adminClient {
 
 func (o *adminClient) send(method, path, body, key string) *http.Response {
 	o.t.Helper()
-	req, err := http.NewRequestWithContext(o.t.Context(), method, o.base+path, strings.NewReader(body))
+	req, err := http.NewRequestWithContext(o.t.Context(), method, o.baseURL+path, strings.NewReader(body))
 	if err != nil {
 		o.t.Fatal(err)
 	}

@@ -24,7 +24,7 @@ import (
 func allowsBareRequest(r *message.Request) bool { return !route.IsPurgeMethod(r.Method) }
 
 func (n *node) addressPurgeRoute(method, host string, client netip.Addr) *route.Route {
-	return n.table.Load().AddressPurgeRoute(method, host, client)
+	return n.routeTable.Load().AddressPurgeRoute(method, host, client)
 }
 
 // interceptPurges passes all requests except purges to next, so that no origin sees a purge.
@@ -59,10 +59,10 @@ func (n *node) servePurge(w http.ResponseWriter, r *http.Request, req *message.R
 		http.Error(w, "403 Forbidden: this address may not purge", http.StatusForbidden)
 		return
 	}
-	scope := purgeScope{table: n.table.Load(), req: req, allowedWithoutToken: p.TrustedClientAddr != ""}
+	scope := purgeScope{table: n.routeTable.Load(), req: req, allowedWithoutToken: p.TrustedClientAddr != ""}
 	plain, secure := n.server.Addresses()
 	for _, address := range slices.Concat(plain, secure) {
-		scope.ports = append(scope.ports, portOf(address))
+		scope.listenerPorts = append(scope.listenerPorts, portOf(address))
 	}
 	p.Problem = scope.resolve(&p, r.Header)
 	n.admin.PurgeOnPublicListener(w, r, p)
@@ -72,7 +72,7 @@ func (n *node) servePurge(w http.ResponseWriter, r *http.Request, req *message.R
 type purgeScope struct {
 	table               *route.Table
 	req                 *message.Request
-	ports               []string // of the listeners; a visitor's port is part of the stored host
+	listenerPorts       []string // of the listeners; a visitor's port is part of the stored host
 	allowedWithoutToken bool     // allowed by purge_from; otherwise the request needs a token
 }
 
@@ -115,7 +115,7 @@ var errWildcard = errors.New("the request is sent to an address, and edge cannot
 // addOtherHosts adds to p those of names that the sender may purge. If complete is set, a wildcard
 // whose hosts are cached separately is an error, because they cannot be listed.
 func (s *purgeScope) addOtherHosts(p *admin.MethodPurge, names []string, complete bool) error {
-	ports := append([]string{"", portOf(s.req.Host)}, s.ports...)
+	ports := append([]string{"", portOf(s.req.Host)}, s.listenerPorts...)
 	for _, name := range names {
 		sample := strings.Replace(name, "*", "any", 1)
 		r, ok := s.routeFor(sample, s.req.Target)

@@ -20,22 +20,22 @@ import (
 
 // adminNode is a node with a real purge log, which tests use through its admin API.
 type adminNode struct {
-	t           *testing.T
-	data, token string
-	node        *node
+	t              *testing.T
+	dataDir, token string
+	node           *node
 }
 
 func startAdminNode(t *testing.T) *adminNode {
 	t.Helper()
 	origin := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(origin.Close)
-	o := &adminNode{t: t, data: t.TempDir()}
-	cfg, err := config.FromFlags(origin.URL, "", "127.0.0.1:0", "off", "127.0.0.1:0", o.data)
+	o := &adminNode{t: t, dataDir: t.TempDir()}
+	cfg, err := config.FromFlags(origin.URL, "", "127.0.0.1:0", "off", "127.0.0.1:0", o.dataDir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	o.node = startServing(t, cfg, "")
-	if o.token, err = admin.ReadToken(filepath.Join(o.data, admin.TokenFile)); err != nil {
+	if o.token, err = admin.ReadToken(filepath.Join(o.dataDir, admin.TokenFile)); err != nil {
 		t.Fatal(err)
 	}
 	return o
@@ -161,7 +161,7 @@ func TestReceiptsMatchOpenAPISchema(t *testing.T) {
 	if status, text := call("POST", "/v1/purges", `{"prefixes":["www.example.com`+strings.Repeat("/a", 100)+`"]}`); status != 422 || !bytes.Contains(text, []byte(`"prefixes[0]"`)) {
 		t.Errorf("a prefix that is too deep: %d %s", status, text)
 	}
-	if b, err := os.ReadFile(filepath.Join(o.data, admin.AuditFile)); err != nil || bytes.Count(b, []byte("\n")) != 6 {
+	if b, err := os.ReadFile(filepath.Join(o.dataDir, admin.AuditFile)); err != nil || bytes.Count(b, []byte("\n")) != 6 {
 		t.Errorf("%v: audit log %s", err, b)
 	}
 }

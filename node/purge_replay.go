@@ -27,7 +27,7 @@ func (n *node) replayPurges(cfg *config.Config) (err error) {
 		n.log.Error("cannot read the saved cache key rules, so nothing stored is used", "file", n.keyRules.path)
 		n.unreadableFiles.add(keyRulesFile)
 	}
-	if err := n.keyRules.updateAtStart(cfg.Hosts, n.table.Load(), order, n.log); err != nil {
+	if err := n.keyRules.updateAtStart(cfg.Hosts, n.routeTable.Load(), order, n.log); err != nil {
 		return err
 	}
 	n.cache.Purges().AdvanceOrderTo(order)
@@ -48,7 +48,7 @@ func (n *node) replayPurges(cfg *config.Config) (err error) {
 // purgesForAdmin returns nil while the node starts, and if purges would not reach the cluster: after a
 // handover, or because another node has this node's name.
 func (n *node) purgesForAdmin() admin.Purges {
-	if n.state.current() == phaseStarting || n.state.outOfServiceReason.Load() != nil || n.restarts.handedOver.Load() {
+	if n.state.currentPhase() == phaseStarting || n.state.outOfServiceReason.Load() != nil || n.restarts.handedOver.Load() {
 		return nil
 	}
 	return n.replicator

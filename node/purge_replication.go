@@ -29,7 +29,7 @@ func (n *node) openReplicator(cfg *config.Config) error {
 
 // releaseFence lifts the fence at an operator's request.
 func (n *node) releaseFence() error {
-	if n.state.current() == phaseStarting || n.replicator == nil {
+	if n.state.currentPhase() == phaseStarting || n.replicator == nil {
 		return errors.New("the node is starting, or serves only DNS")
 	}
 	n.state.rejoinDeadline.Store(nil) // stop waiting for peers

@@ -108,7 +108,7 @@ func (n *node) startSuccessor(ctx context.Context) (*handover.Successor, error) 
 		next.Abort()
 		return nil, writing
 	}
-	if err := notify("MAINPID=" + strconv.Itoa(next.Process.Pid)); err != nil {
+	if err := notifyServiceManager("MAINPID=" + strconv.Itoa(next.Process.Pid)); err != nil {
 		next.Abort()
 		return nil, fmt.Errorf("notify the service manager: %w", err)
 	}
@@ -128,7 +128,7 @@ func (n *node) applyUnlessReplaced(next *config.Config) error {
 // handOver stops accepting connections, writing to the data directory and taking part in the
 // cluster. Steps that may be slow come first, while clients are still accepted.
 func (n *node) handOver(drainExtension context.Context, next handover.Identity) (state handover.State) {
-	defer n.data.handOver()
+	defer n.dataDir.handOver()
 	n.admin.HandOver()
 	n.tasks.admin.stop()
 	n.tasks.stateWriters.stop()

@@ -87,14 +87,14 @@ type restartSocket struct {
 // without it.
 func (n *node) listenForRestarts() *restartSocket {
 	s := &restartSocket{requests: make(chan func(RestartResult, error)), close: func() {}}
-	path := filepath.Join(n.data.dir, restartSocketFile)
+	path := filepath.Join(n.dataDir.dir, restartSocketFile)
 	ln, err := n.restarts.sockets.Listen(listen.Key{Owner: "restart"}, func() (net.Listener, error) {
 		// Linux gives the file the mode that the socket has before the bind.
 		private := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) (err error) {
 			failed := c.Control(func(fd uintptr) { err = unix.Fchmod(int(fd), 0o600) })
 			return cmp.Or(failed, err)
 		}}
-		return withRestartSocketAddress(n.data.dir, func(network, address string) (net.Listener, error) {
+		return withRestartSocketAddress(n.dataDir.dir, func(network, address string) (net.Listener, error) {
 			return private.Listen(context.Background(), network, address)
 		})
 	})

@@ -42,7 +42,7 @@ hosts:
     rules: [{when: {path: [/aws]}, access: {signed: {cloudfront_keys: {K1: testdata/cloudfront.pub}}}}]
   - {names: [b.test], origin: web}`)
 	var logged string
-	hooks := gate.Hooks{Match: s.matchRoute, Access: s.access.Check, Credentials: s.access, Secrets: s.secrets, Lookup: s.cache.Lookup, Handler: s.cache}
+	hooks := gate.Hooks{Match: s.matchRoute, Access: s.access.Check, Credentials: s.access, Secrets: s.hostSecrets, Lookup: s.cache.Lookup, Handler: s.cache}
 	hooks.Observe = func(x *gate.Exchange, _ time.Time, _ time.Duration) {
 		logged = x.LoggedTarget() + " " + x.LoggedReferer()
 	}

@@ -53,7 +53,7 @@ func (n *node) probeSelf(ctx context.Context) error {
 	defer tick.Stop()
 	for {
 		probes := n.probeListeners(ctx)
-		n.probes.lastResults.Store(&probes)
+		n.selfProbes.lastResults.Store(&probes)
 		select {
 		case <-ctx.Done():
 			return nil
@@ -77,7 +77,7 @@ func (n *node) probeListeners(ctx context.Context) (probes []cluster.Probe) {
 		probes = append(probes, cluster.Probe{Name: name, OK: acceptsConnection(ctx, network, dialAddress(address))})
 		if i >= len(http) && network == "tcp" && *cfg.Server.HTTP3 {
 			err := probeH3(ctx, dialAddress(address), probeServerName(cfg.Hosts), n.server.SelfProbeAgent())
-			if err != nil && n.state.current() == phaseServing && n.probes.lastSucceeded("h3 "+address) {
+			if err != nil && n.state.currentPhase() == phaseServing && n.selfProbes.lastSucceeded("h3 "+address) {
 				n.log.Warn("HTTP/3 self-check failed: DNS advertises only HTTP/2 for this node", "listener", address, "err", err)
 			}
 			probes = append(probes, cluster.Probe{Name: "h3 " + address, OK: err == nil})

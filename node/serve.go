@@ -22,20 +22,20 @@ import (
 
 // serve runs the node until ctx ends and shutdown is complete.
 func (n *node) serve(ctx context.Context, cfg *config.Config, file string, hangups <-chan os.Signal) (err error) {
-	if err := setLevel(n.level, cfg.Log.Level); err != nil {
+	if err := setLevel(n.logLevel, cfg.Log.Level); err != nil {
 		return err
 	}
 	n.logConfigWarnings(cfg)
-	if n.data, err = n.acquireDataDir(ctx, cfg); err != nil {
+	if n.dataDir, err = n.acquireDataDir(ctx, cfg); err != nil {
 		return err
 	}
-	defer n.data.release()
-	n.restarts.sockets.Track(lockHandoverKey, n.data.lock)
+	defer n.dataDir.release()
+	n.restarts.sockets.Track(lockHandoverKey, n.dataDir.lock)
 	if n.restarts.mailbox, err = handover.OpenMailbox(&n.restarts.sockets); err != nil {
 		return err
 	}
 	defer n.restarts.mailbox.Close()
-	n.state.started = time.Now()
+	n.state.startedAt = time.Now()
 	n.reloader = config.NewReloader(file, cfg, n.checkConfig, n.applyUnlessReplaced)
 	if err := n.openAdmin(cfg); err != nil {
 		return err
@@ -60,10 +60,10 @@ func (n *node) serve(ctx context.Context, cfg *config.Config, file string, hangu
 // run serves until ctx ends or a new process takes over, and then drains.
 func (n *node) run(ctx context.Context, cfg *config.Config, hangups <-chan os.Signal) error {
 	n.restoreState()
-	n.sites.SetRestrictions(func(name string) string { return n.table.Load().Restrictions(name) })
+	n.sites.SetRestrictions(func(name string) string { return n.routeTable.Load().Restrictions(name) })
 	n.beginRejoining()
 	t := n.tasks
-	t.requests.start(n.store.Run, n.view.Run, n.origin.Run, n.streams.Run, n.runPeers, n.watchLimits, n.guardMemory, releaseMemory)
+	t.requestTasks.start(n.store.Run, n.view.Run, n.origin.Run, n.streams.Run, n.runPeers, n.watchLimits, n.guardMemory, releaseMemory)
 	t.cluster.start(n.cache.Purges().Run, n.purges.Run, n.invalidations.Run, n.replicator.Run, n.runCluster, n.serveView, n.probeSelf)
 	t.stateWriters.start(n.sites.Run, n.certs.Run, n.preloader.Run, n.receiveInvalidations)
 	commands := n.beginServing(hangups)
@@ -88,7 +88,7 @@ func (n *node) run(ctx context.Context, cfg *config.Config, hangups <-chan os.Si
 	n.drainPeers(t.ctx)
 	n.proxy.Close()
 	n.cache.Close() // ends the fills that have no client left
-	if !n.data.handedOver {
+	if !n.dataDir.handedOver {
 		n.stopPredecessors()
 		n.warnOfUnreplicatedSites(t.ctx)
 	}
@@ -99,11 +99,11 @@ func (n *node) run(ctx context.Context, cfg *config.Config, hangups <-chan os.Si
 func (n *node) beginServing(hangups <-chan os.Signal) *restartSocket {
 	commands := n.listenForRestarts()
 	n.restarts.sockets.CloseUnused()
-	if err := n.data.writeAdminAddr(n.admin.Addr()); err != nil { // a full disk must not prevent serving
+	if err := n.dataDir.writeAdminAddr(n.admin.Addr()); err != nil { // a full disk must not prevent serving
 		n.log.Warn("cannot write the admin address to the data directory: pass --admin to commands", "err", err)
 	}
-	_ = n.data.allocatePurgeHead() // a restart checks again
-	n.state.enter(phaseServing)
+	_ = n.dataDir.allocatePurgeHead() // a restart checks again
+	n.state.setPhase(phaseServing)
 	n.announcePhase()
 	n.tasks.dns.start(n.runDNS)
 	n.tasks.stateWriters.start(n.watchConfig, func(ctx context.Context) error { return n.handleSIGHUP(ctx, hangups) })
@@ -157,7 +157,7 @@ func (n *node) announceReady(cfg *config.Config) {
 	}
 	n.log.Info("serving", attrs...)
 	warnIfFileLimitLow(cfg, n.log)
-	if err := notify("READY=1"); err != nil {
+	if err := notifyServiceManager("READY=1"); err != nil {
 		n.log.Warn("cannot notify the service manager that the node is ready", "err", err)
 	}
 	if IsTerminal(os.Stderr) {

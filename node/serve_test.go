@@ -46,12 +46,12 @@ func TestNotReadyWhileStarting(t *testing.T) {
 		phase phase
 		want  string
 	}{{phaseStarting, "[starting]"}, {phaseServing, "[]"}, {phaseDraining, "[draining]"}} {
-		n.state.enter(tt.phase)
+		n.state.setPhase(tt.phase)
 		if got := fmt.Sprint(n.notReadyReasons()); got != tt.want {
 			t.Errorf("%v: reasons %s, want %s", tt.phase, got, tt.want)
 		}
 	}
-	n.state.enter(phaseStarting)
+	n.state.setPhase(phaseStarting)
 	if err := n.checkConfig(&config.Config{}); err == nil || !strings.Contains(err.Error(), "still starting") {
 		t.Errorf("a reload during the start: %v", err)
 	}
@@ -132,8 +132,8 @@ hosts: [{names: ["*"], origin: web, request: {set: {X-Secret: "${SECRET}"}}}]
 		if code, _ := r.get(status, token); code != 200 {
 			t.Errorf("%s: token answered %d", when, code)
 		}
-		if r.level.Level() != level {
-			t.Errorf("%s: log level %v", when, r.level.Level())
+		if r.logLevel.Level() != level {
+			t.Errorf("%s: log level %v", when, r.logLevel.Level())
 		}
 	}
 	expect("at first", "origin 1, hush", oldToken, slog.LevelInfo)
@@ -171,7 +171,7 @@ func TestFailedStart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := &node{level: new(slog.LevelVar), log: slog.New(slog.DiscardHandler)}
+	n := &node{logLevel: new(slog.LevelVar), log: slog.New(slog.DiscardHandler)}
 	n.state.inServiceCtx, n.state.leaveService = context.WithCancel(t.Context())
 	if err := n.serve(context.Background(), cfg, "", nil); err == nil || !strings.Contains(err.Error(), taken.Listener.Addr().String()) {
 		t.Errorf("error %v, want one that names the address", err)
@@ -214,8 +214,8 @@ hosts: [{names: ["*"], origin: web}]
 	expect := func(when string, memory, disk int64, level slog.Level) {
 		t.Helper()
 		tiers := r.status().Store
-		if len(tiers) != 2 || tiers[0].BytesMax != memory<<20 || tiers[1].BytesMax != disk<<20 || r.level.Level() != level {
-			t.Errorf("%s: tiers %+v, log level %v", when, tiers, r.level.Level())
+		if len(tiers) != 2 || tiers[0].BytesMax != memory<<20 || tiers[1].BytesMax != disk<<20 || r.logLevel.Level() != level {
+			t.Errorf("%s: tiers %+v, log level %v", when, tiers, r.logLevel.Level())
 		}
 	}
 	expect("at first", 16, 64, slog.LevelInfo)

@@ -23,9 +23,9 @@ type ruleSite struct {
 func startRuleSite(t testing.TB, yaml string, files ...string) *ruleSite {
 	t.Helper()
 	s := &ruleSite{t: t, dir: t.TempDir()}
-	s.write(files...)
+	s.writeFiles(files...)
 	yaml += "\ndata: DIR/data\nadmin: {listen: \"off\"}\nserver: {http: [\"127.0.0.1:0\"], access_log: {format: off}, forwarded: {trust: [127.0.0.1]}}\n"
-	s.write("edge.yaml=" + strings.NewReplacer("WEB", startScriptedOrigin(t, "web"), "API", startScriptedOrigin(t, "api"), "DIR", s.dir).Replace(yaml))
+	s.writeFiles("edge.yaml=" + strings.NewReplacer("WEB", startScriptedOrigin(t, "web"), "API", startScriptedOrigin(t, "api"), "DIR", s.dir).Replace(yaml))
 	file := filepath.Join(s.dir, "edge.yaml")
 	cfg, err := config.Load(file)
 	if err != nil {
@@ -35,7 +35,7 @@ func startRuleSite(t testing.TB, yaml string, files ...string) *ruleSite {
 	return s
 }
 
-func (s *ruleSite) write(files ...string) {
+func (s *ruleSite) writeFiles(files ...string) {
 	for _, file := range files {
 		name, content, ok := strings.Cut(file, "=")
 		if !ok {

@@ -26,7 +26,7 @@ const (
 func (p phase) String() string { return [...]string{"starting", "serving", "draining"}[p] }
 
 type state struct {
-	started           time.Time // set once, before the admin server starts
+	startedAt         time.Time // set once, before the admin server starts
 	phase             atomic.Int32
 	drainedByOperator atomic.Bool // set by edge drain, cleared by edge undrain
 	// rejoinDeadline is the deadline until which a node that started fenced waits for its peers. It is
@@ -43,21 +43,21 @@ type state struct {
 }
 
 // enter sets the phase. A goroutine that sees the new phase also sees all writes made before the call.
-func (s *state) enter(p phase) { s.phase.Store(int32(p)) }
+func (s *state) setPhase(p phase) { s.phase.Store(int32(p)) }
 
-func (s *state) current() phase { return phase(s.phase.Load()) }
+func (s *state) currentPhase() phase { return phase(s.phase.Load()) }
 
 // phaseName returns the phase for display. A serving node that an operator has drained shows as
 // draining.
 func (s *state) phaseName() string {
-	if p := s.current(); p != phaseServing || !s.drainedByOperator.Load() {
+	if p := s.currentPhase(); p != phaseServing || !s.drainedByOperator.Load() {
 		return p.String()
 	}
 	return phaseDraining.String()
 }
 
 func (n *node) notReadyReasons() []string {
-	if p := n.state.current(); p != phaseServing {
+	if p := n.state.currentPhase(); p != phaseServing {
 		return []string{p.String()}
 	}
 	if why := n.outOfServiceError(); why != nil {
@@ -79,8 +79,8 @@ func (n *node) notReadyReasons() []string {
 }
 
 // drain starts or stops directing clients to other nodes.
-func (n *node) drain(on bool) error {
-	if p := n.state.current(); p != phaseServing {
+func (n *node) setDrained(on bool) error {
+	if p := n.state.currentPhase(); p != phaseServing {
 		return fmt.Errorf("the node is %s", p)
 	}
 	if n.server == nil {
@@ -103,8 +103,8 @@ func (n *node) writeConfig(w io.Writer) error { return n.reloader.Current().Writ
 
 // status returns the state of the node's components, for edge status.
 func (n *node) status() admin.Status {
-	phase := n.state.current()
-	st := admin.Status{Version: n.version, Started: n.state.started, Phase: n.state.phaseName(), Config: n.configStatus()}
+	phase := n.state.currentPhase()
+	st := admin.Status{Version: n.version, Started: n.state.startedAt, Phase: n.state.phaseName(), Config: n.configStatus()}
 	if phase == phaseStarting {
 		return st // the other components may not exist yet
 	}
@@ -133,7 +133,7 @@ func (n *node) status() admin.Status {
 	}
 	st.Listeners = append(st.Listeners, admin.Listener{Protocol: "admin", Address: n.admin.Addr()})
 	n.addStreams(&st)
-	st.Store = n.tiers()
+	st.Store = n.storeTiers()
 	st.Cluster = n.clusterStatus()
 	return st
 }
@@ -147,7 +147,7 @@ func (n *node) configStatus() admin.ConfigStatus {
 	return st
 }
 
-func (n *node) tiers() []admin.Tier {
+func (n *node) storeTiers() []admin.Tier {
 	s := n.store.Stats()
 	tiers := []admin.Tier{{Name: "memory", Objects: s.Memory.Objects, Bytes: s.Memory.Used, BytesMax: s.Memory.Budget}}
 	for _, d := range s.Disk.Directories {

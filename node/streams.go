@@ -21,7 +21,7 @@ func (n *node) applyStreams(cfg *config.Config) error {
 
 // streamStates returns nil while the node starts, and on a DNS-only node.
 func (n *node) streamStates() []stream.State {
-	if n.state.current() == phaseStarting || n.streams == nil {
+	if n.state.currentPhase() == phaseStarting || n.streams == nil {
 		return nil
 	}
 	return n.streams.States()

@@ -18,7 +18,7 @@ type tasks struct {
 	stateWriters taskSet // tasks that change the configuration, sites or certificates
 	cluster      taskSet // membership and purges
 	dns          taskSet
-	requests     taskSet // needed until the last request has ended
+	requestTasks taskSet // needed until the last request has ended
 }
 
 type taskSet struct {
@@ -32,7 +32,7 @@ func newTasks() *tasks {
 	t := new(tasks)
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.group, t.ctx = errgroup.WithContext(t.ctx)
-	for _, s := range []*taskSet{&t.admin, &t.stateWriters, &t.cluster, &t.dns, &t.requests} {
+	for _, s := range []*taskSet{&t.admin, &t.stateWriters, &t.cluster, &t.dns, &t.requestTasks} {
 		s.group = t.group
 		s.ctx, s.cancel = context.WithCancel(t.ctx)
 	}

@@ -51,14 +51,14 @@ func (n *node) serveView(ctx context.Context) error {
 
 // viewForAdmin returns nil while the node starts, and on a DNS-only node.
 func (n *node) viewForAdmin() *view.View {
-	if n.state.current() == phaseStarting {
+	if n.state.currentPhase() == phaseStarting {
 		return nil
 	}
 	return n.view
 }
 
 // observe records a request that has ended. Hits pass through here: it must stay cheap.
-func (n *node) observe(x *gate.Exchange, start time.Time, took time.Duration) {
+func (n *node) recordRequest(x *gate.Exchange, start time.Time, took time.Duration) {
 	r, o := &x.Request, &x.Request.Outcome
 	s := view.Summary{Host: r.Host, Target: x.LoggedTarget(), Status: x.Status, Bytes: x.BodyBytesWritten, Duration: took, ID: r.Trace.ID()}
 	if r.Route != nil {

@@ -20,7 +20,7 @@ func newHitObserver(t testing.TB, follow int) func() {
 		Host: "www.example.com", Target: "/app.css", Route: &route.Route{}, Outcome: message.Outcome{Hit: true},
 		Client: netip.MustParseAddrPort("[2001:db8::1]:1"), Fields: []message.Field{{Name: "user-agent", Value: "curl"}},
 	}}
-	return func() { n.observe(x, time.Time{}, time.Millisecond) }
+	return func() { n.recordRequest(x, time.Time{}, time.Millisecond) }
 }
 
 func TestObserveAllocatesNothing(t *testing.T) {

@@ -64,8 +64,8 @@ func TestReasonsIncludeStatusAndVary(t *testing.T) {
 	n := &testNode{View: New(Config{})}
 	missing, variant := request(Uncacheable, "/logo.png"), request(Fetched, "/article")
 	missing.Status, variant.Outcome, variant.Fetch.Vary = 404, "vary-miss", "cookie"
-	n.serve(2, missing)
-	n.serve(1, variant)
+	n.recordRequests(2, missing)
+	n.recordRequests(1, variant)
 	fetches, want := n.topRowsOf(byFetches, ""), "status 404, "+Reason("private")
 	checkEqual(t, "fetches", fetches[0].Why, want)
 	checkEqual(t, "errors", n.topRowsOf(byErrors, "")[0].Why, want)
@@ -93,7 +93,7 @@ func TestReasonNamesTheParameterThatVaries(t *testing.T) {
 		for i := range 500 {
 			r := request(Fetched, "/?"+strings.NewReplacer("N", fmt.Sprint(i), "M", fmt.Sprint(i%3)).Replace(query))
 			r.KeyRules, r.TTL = dropFirstParameter{}, 3600
-			n.serve(1, r)
+			n.recordRequests(1, r)
 		}
 		if got := n.topRowsOf(byFetches, "")[0].Why; !strings.HasSuffix(got, want) {
 			t.Errorf("%s: %s", query, got)

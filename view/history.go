@@ -115,7 +115,7 @@ func (h *history) traffic() *traffic {
 		t.HitLatency[i], t.FetchLatency[i] = now.HitLatency[i]-old.HitLatency[i], now.FetchLatency[i]-old.FetchLatency[i]
 	}
 	for name, past := range h.hosts {
-		from, to := past.recent(h.uptimeSeconds)
+		from, to := past.rateWindowTotals(h.uptimeSeconds)
 		if requests := to.Requests - from.Requests; name != "" {
 			t.Hosts = append(t.Hosts, Host{name, ratio(requests, span), ratio(to.Hits-from.Hits, requests), ratio(to.Errors-from.Errors, span), ratio(to.Bytes-from.Bytes, span)})
 		}

@@ -28,7 +28,7 @@ func (h *hostHistory) add(second int, c HostCounters) {
 }
 
 // recent returns the totals from rateWindowSeconds ago and the latest totals.
-func (h *hostHistory) recent(second int) (from, to HostCounters) {
+func (h *hostHistory) rateWindowTotals(second int) (from, to HostCounters) {
 	return h.secondSnapshots[(second+1)%len(h.secondSnapshots)], h.secondSnapshots[second%len(h.secondSnapshots)]
 }
 
@@ -37,7 +37,7 @@ func (h *history) errorProblems() (all []Problem) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for name, past := range h.hosts {
-		from, to := past.recent(h.uptimeSeconds)
+		from, to := past.rateWindowTotals(h.uptimeSeconds)
 		window := "10 s"
 		if to.Requests-from.Requests < shortWindowRequestsMin {
 			from, window = past.minuteSnapshots[(h.uptimeSeconds/rateWindowSeconds+1)%len(past.minuteSnapshots)], "minute"

@@ -123,7 +123,7 @@ func (v *View) Overview(ctx context.Context, q OverviewQuery) *Overview {
 	for _, a := range responses {
 		node := Node{Member: a.Member}
 		if t := a.Traffic; t != nil && a.State != nil {
-			node = a.node(q.ByNode)
+			node = a.nodeOverview(q.ByNode)
 			if digest := a.HostsVersion.Digest; digest != "" && v.cfg.Fingerprint != nil {
 				node.HostsHash = v.cfg.Fingerprint(digest)
 			}
@@ -153,7 +153,7 @@ func (v *View) Overview(ctx context.Context, q OverviewQuery) *Overview {
 	return o
 }
 
-func (a *response) node(withEndpoints bool) Node {
+func (a *response) nodeOverview(withEndpoints bool) Node {
 	t := a.Traffic
 	n := Node{Member: a.Member, Rate: t.Rate, ByteRate: t.ByteRate, HitRatio: t.Series.hitRatio(), CPU: t.CPU, State: a.State}
 	for i := 0; i < historySeconds; i += sparklineStepSeconds {

@@ -35,7 +35,7 @@ func (all *parameters) add(seed maphash.Seed, query string) {
 			continue
 		}
 		random = bits.RotateLeft64(random, 7)
-		if p := all.find(name, random); p != nil {
+		if p := all.slotFor(name, random); p != nil {
 			p.valueHashBits |= 1 << (maphash.String(seed, value) % 64)
 		}
 	}
@@ -43,7 +43,7 @@ func (all *parameters) add(seed maphash.Seed, query string) {
 
 // find returns the slot of a name, or nil if there is no space. A new name takes an empty slot,
 // or else the slot that random selects, unless that parameter is known to vary.
-func (all *parameters) find(name string, random uint64) *parameter {
+func (all *parameters) slotFor(name string, random uint64) *parameter {
 	for i := range all {
 		if p := &all[i]; p.valueHashBits == 0 || string(p.name[:p.nameLength]) == name {
 			p.nameLength = uint8(copy(p.name[:], name))

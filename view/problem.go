@@ -18,7 +18,7 @@ const (
 	Warning  = "warning"  // an operator should act before clients notice
 )
 
-var levels = []string{Critical, Degraded, Warning}
+var severityLevels = []string{Critical, Degraded, Warning}
 
 // Problem is a fault or warning that is shown to operators.
 type Problem struct {
@@ -71,7 +71,7 @@ func MergeProblems(all []Problem) []Problem {
 		}
 	})
 	slices.SortStableFunc(all, func(a, b Problem) int {
-		return cmp.Compare(slices.Index(levels, a.Level), slices.Index(levels, b.Level))
+		return cmp.Compare(slices.Index(severityLevels, a.Level), slices.Index(severityLevels, b.Level))
 	})
 	return firstN(all, problemsShownMax)
 }

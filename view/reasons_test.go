@@ -15,11 +15,11 @@ func TestEveryReasonHasADocumentedFix(t *testing.T) {
 	for _, row := range regexp.MustCompile("(?m)^\\| ([^|]+) \\| `([a-z-]+)` \\| [^|]+ \\|$").FindAllStringSubmatch(string(page), -1) {
 		text, token := row[1], row[2]
 		documented[token] = true
-		if reasons[token] != text {
-			t.Errorf("%s: docs/guides/not-cached.md has %q, edge prints %q", token, text, reasons[token])
+		if reasonByCause[token] != text {
+			t.Errorf("%s: docs/guides/not-cached.md has %q, edge prints %q", token, text, reasonByCause[token])
 		}
 	}
-	for token := range reasons {
+	for token := range reasonByCause {
 		if !documented[token] {
 			t.Errorf("docs/guides/not-cached.md has no row for %s", token)
 		}

@@ -24,27 +24,27 @@ const (
 // sampler randomly picks about budget requests per second.
 type sampler struct {
 	samplesPerSecond  uint32
-	shift             atomic.Uint32 // one request in 1<<shift is picked
+	sampleRateShift   atomic.Uint32 // one request in 1<<shift is picked
 	sampleCount       atomic.Uint32 // requests picked this second
 	estimatedRequests atomic.Uint32 // estimate of this second's requests
 }
 
 // pick returns the number of requests that this sample represents, or 0 if the request is not picked.
-func (s *sampler) pick() uint32 {
-	weight := uint32(1) << s.shift.Load()
+func (s *sampler) sampleWeight() uint32 {
+	weight := uint32(1) << s.sampleRateShift.Load()
 	if rand.Uint32()&(weight-1) != 0 {
 		return 0
 	}
 	s.estimatedRequests.Add(weight)
 	if s.sampleCount.Add(1)%s.samplesPerSecond == 0 { // a burst: halve the rate before the next tick
-		s.shift.Add(1)
+		s.sampleRateShift.Add(1)
 	}
 	return weight
 }
 
 func (s *sampler) tick() {
 	s.sampleCount.Store(0)
-	s.shift.Store(uint32(bits.Len32(s.estimatedRequests.Swap(0) / s.samplesPerSecond)))
+	s.sampleRateShift.Store(uint32(bits.Len32(s.estimatedRequests.Swap(0) / s.samplesPerSecond)))
 }
 
 // recorder records individual requests.
@@ -60,7 +60,7 @@ type recorder struct {
 
 	lock                                     sync.Mutex
 	recentHits, recentOthers, recentFailures ring
-	top                                      topLists
+	topLists                                 topLists
 	uncacheableCounts                        uncacheableCounts
 }
 
@@ -68,7 +68,7 @@ func (c *recorder) init() {
 	c.hitSampler.samplesPerSecond, c.otherSampler.samplesPerSecond = hitSamplesPerSecond, otherSamplesPerSecond
 	c.recentHits, c.recentOthers, c.recentFailures = newRing(hitRingSize), newRing(otherRingSize), newRing(failureRingSize)
 	c.watches.Store(new([]*watch))
-	c.top.init()
+	c.topLists.init()
 	c.uncacheableCounts = uncacheableCounts{}
 }
 
@@ -78,9 +78,9 @@ func (c *recorder) init() {
 func (c *recorder) Record(s *Summary, complete func() Request) {
 	var weight uint32
 	if s.Kind == Hit {
-		weight = c.hitSampler.pick()
+		weight = c.hitSampler.sampleWeight()
 	} else {
-		weight = c.otherSampler.pick()
+		weight = c.otherSampler.sampleWeight()
 		c.counts[s.Kind].Add(1)
 		if s.Status >= 500 {
 			c.errors[s.Kind].Add(1)
@@ -94,11 +94,11 @@ func (c *recorder) Record(s *Summary, complete func() Request) {
 		}
 	}
 	if s.Kind != Hit || weight > 0 || wanted != 0 {
-		c.keep(complete, weight, watches, wanted)
+		c.storeRequest(complete, weight, watches, wanted)
 	}
 }
 
-func (c *recorder) keep(complete func() Request, weight uint32, watches []*watch, wanted uint64) {
+func (c *recorder) storeRequest(complete func() Request, weight uint32, watches []*watch, wanted uint64) {
 	r := complete()
 	if (r.Kind == Fetched || r.Kind == Uncacheable) && r.fetchedFromOrigin() {
 		c.originBytes.Add(uint64(r.Bytes))
@@ -113,7 +113,7 @@ func (c *recorder) keep(complete func() Request, weight uint32, watches []*watch
 	default:
 		c.recentOthers.add(&r)
 	}
-	c.top.add(&r, float64(weight))
+	c.topLists.add(&r, float64(weight))
 	c.uncacheableCounts.add(&r)
 	for i, w := range watches {
 		if wanted&(1<<i) != 0 {
@@ -128,6 +128,6 @@ func (c *recorder) tick(now time.Time) {
 	c.otherSampler.tick()
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	c.top.decay()
+	c.topLists.decay()
 	c.expireWatches(now)
 }

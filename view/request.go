@@ -108,7 +108,7 @@ func (d diagnosis) withStatus(text string) string {
 }
 
 // reasons maps Cache-Status tokens to descriptions.
-var reasons = map[string]string{
+var reasonByCause = map[string]string{
 	"no-store": "origin says no-store", "private": "origin says private", "set-cookie": "response sets a cookie",
 	"no-freshness": "origin sets no TTL", "vary-client": "origin varies by client address or request id", "vary-star": "origin says Vary: *", "vary-too-many": "too many headers in Vary",
 	"cookie":          "request has cookies and response has no TTL; right if it is personal, else set max-age or cache.freshness",
@@ -134,7 +134,7 @@ var reasons = map[string]string{
 
 // Reason describes a Cache-Status or Proxy-Status token in words.
 func Reason(token string) string {
-	return cmp.Or(reasons[token], strings.ReplaceAll(token, "_", " "))
+	return cmp.Or(reasonByCause[token], strings.ReplaceAll(token, "_", " "))
 }
 
 // ReasonWithPosition is like Reason, but for a bypass it includes the position of the cache.bypass
@@ -190,7 +190,7 @@ type Attempt struct {
 	MS       float64 `json:"ms"`
 }
 
-func (r *Request) entry() Entry {
+func (r *Request) toEntry() Entry {
 	e := Entry{
 		Time: r.Start.UTC(), ID: Printable(r.ID), Trace: Printable(r.TraceID), Method: Printable(r.Method), Scheme: Printable(r.Scheme),
 		Host: Printable(r.Host), Target: Printable(r.Target), Protocol: r.Protocol, Status: r.Status, Bytes: r.Bytes, MS: millis(r.Duration),
@@ -233,19 +233,19 @@ const textBytesMax = 768
 
 // ring keeps the latest requests without allocating.
 type ring struct {
-	slots      []Request
-	text       [][textBytesMax]byte
-	addedCount int
+	slots       []Request
+	textBuffers [][textBytesMax]byte
+	addedCount  int
 }
 
 func newRing(size int) ring {
-	return ring{slots: make([]Request, size), text: make([][textBytesMax]byte, size)}
+	return ring{slots: make([]Request, size), textBuffers: make([][textBytesMax]byte, size)}
 }
 
 func (g *ring) add(from *Request) {
 	i := g.addedCount % len(g.slots)
 	g.addedCount++
-	r, buf := &g.slots[i], g.text[i][:]
+	r, buf := &g.slots[i], g.textBuffers[i][:]
 	*r = *from
 	r.KeyRules = nil // it would keep a replaced configuration in memory
 	keep := func(s *string, limit int) {
@@ -276,7 +276,7 @@ func copyTruncated(to []byte, s string) int {
 func (g *ring) appendLatest(entries []Entry, f *Filter, n int) []Entry {
 	for i := g.addedCount - 1; i >= max(0, g.addedCount-len(g.slots)) && n > 0; i-- {
 		if r := &g.slots[i%len(g.slots)]; f.matches(&r.Summary) {
-			entries, n = append(entries, r.entry()), n-1
+			entries, n = append(entries, r.toEntry()), n-1
 		}
 	}
 	return entries

@@ -46,7 +46,7 @@ type topLists struct {
 	seed       maphash.Seed
 	lists      [listCount]topList
 	parameters [topSlots]parameters // indexed like the slots of the byFetches list
-	query      []byte               // a buffer for the part of a query that is in the key
+	queryBuf   []byte               // a buffer for the part of a query that is in the key
 }
 
 type topList struct {
@@ -62,10 +62,10 @@ type topSlot struct {
 	hostEnd, keyEnd       int
 	isHTTPS               bool
 	count                 float64
-	hits                  float64 // the part of count that was hits
+	hitCount              float64 // the part of count that was hits
 	fetchMS, timedFetches float64 // sum and number of fetch times
 	diagnosis                     // from the latest request
-	lifetime              int64   // TTL of the latest response, or -1 if it was not stored
+	latestTTL             int64   // TTL of the latest response, or -1 if it was not stored
 	queryHashBits         uint64  // one bit per query hash
 }
 
@@ -91,7 +91,7 @@ func (t *topLists) add(r *Request, weight float64) {
 		t.count(byErrors, r, path, weight).diagnosis = r.diagnose()
 	}
 	if s := t.count(byRequests, r, path, weight); r.Kind == Hit {
-		s.hits += weight
+		s.hitCount += weight
 	}
 	if r.Bytes > 0 {
 		t.count(byBytes, r, path, weight*float64(r.Bytes))
@@ -114,10 +114,10 @@ func (t *topLists) add(r *Request, weight float64) {
 
 func (t *topLists) addFetch(r *Request, path, query string, weight float64) {
 	s := t.count(byFetches, r, path, weight)
-	s.diagnosis, s.lifetime = r.diagnose(), -1
+	s.diagnosis, s.latestTTL = r.diagnose(), -1
 	if r.KeyRules != nil && len(query) <= examinedQueryBytesMax {
-		t.query = r.KeyRules.AppendQuery(t.query[:0], query)
-		query = unsafe.String(unsafe.SliceData(t.query), len(t.query))
+		t.queryBuf = r.KeyRules.AppendQuery(t.queryBuf[:0], query)
+		query = unsafe.String(unsafe.SliceData(t.queryBuf), len(t.queryBuf))
 	}
 	if s.queryHashBits == 0 { // the slot is new
 		t.parameters[s.index] = parameters{}
@@ -125,7 +125,7 @@ func (t *topLists) addFetch(r *Request, path, query string, weight float64) {
 	s.queryHashBits |= 1 << (maphash.String(t.seed, query) % 64)
 	t.parameters[s.index].add(t.seed, query[:min(len(query), examinedQueryBytesMax)])
 	if r.Stored {
-		s.lifetime = max(r.TTL, 0)
+		s.latestTTL = max(r.TTL, 0)
 	}
 	if !r.Fetch.Background {
 		s.fetchMS, s.timedFetches = s.fetchMS+weight*millis(r.Fetch.Took), s.timedFetches+weight
@@ -136,11 +136,11 @@ func (t *topLists) addFetch(r *Request, path, query string, weight float64) {
 func (t *topLists) count(list int, r *Request, text string, weight float64) *topSlot {
 	l := &t.lists[list]
 	hash := maphash.String(t.seed, r.Host)*31 + maphash.String(t.seed, text)
-	i, found := l.find(hash)
+	i, found := l.slotFor(hash)
 	s := &l.slots[i]
 	if !found {
 		l.hash[i] = hash
-		*s = topSlot{index: i, route: r.Route, lifetime: -1, hostEnd: copyTruncated(l.keys[i][:keyBytesMax/2], r.Host)}
+		*s = topSlot{index: i, route: r.Route, latestTTL: -1, hostEnd: copyTruncated(l.keys[i][:keyBytesMax/2], r.Host)}
 		s.keyEnd = s.hostEnd + copyTruncated(l.keys[i][s.hostEnd:], text)
 	}
 	l.rank[i] += weight
@@ -149,7 +149,7 @@ func (t *topLists) count(list int, r *Request, text string, weight float64) *top
 }
 
 // find returns the slot for a hash, or else the lowest-ranked slot in its set.
-func (l *topList) find(hash uint64) (slot int, found bool) {
+func (l *topList) slotFor(hash uint64) (slot int, found bool) {
 	first := int(hash%(topSlots/topSlotsPerSet)) * topSlotsPerSet
 	slot = first
 	for i := first; i < first+topSlotsPerSet; i++ {
@@ -171,7 +171,7 @@ func (t *topLists) decay() {
 				continue
 			}
 			s := &l.slots[i]
-			for _, n := range [...]*float64{&l.rank[i], &s.count, &s.hits, &s.fetchMS, &s.timedFetches} {
+			for _, n := range [...]*float64{&l.rank[i], &s.count, &s.hitCount, &s.fetchMS, &s.timedFetches} {
 				*n *= decayPerSecond
 			}
 			if s.count < countMin {
@@ -200,7 +200,7 @@ type Row struct {
 func (c *recorder) topRowsOf(list int, host string) []Row {
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	l := &c.top.lists[list]
+	l := &c.topLists.lists[list]
 	var used []int
 	for i := range l.rank {
 		if s := &l.slots[i]; l.rank[i] > 0 && matchesHost(host, s.route, unsafe.String(&l.keys[i][0], s.hostEnd)) {
@@ -210,7 +210,7 @@ func (c *recorder) topRowsOf(list int, host string) []Row {
 	slices.SortFunc(used, func(a, b int) int { return cmp.Compare(l.slots[b].count, l.slots[a].count) })
 	rows := make([]Row, min(len(used), 2*topRows))
 	for n := range rows {
-		rows[n] = c.top.row(list, used[n])
+		rows[n] = c.topLists.row(list, used[n])
 	}
 	return rows
 }
@@ -230,9 +230,9 @@ func (t *topLists) row(list, i int) Row {
 		row.Scheme = "https"
 	}
 	requests := &t.lists[byRequests]
-	if at, found := requests.find(l.hash[i]); found {
+	if at, found := requests.slotFor(l.hash[i]); found {
 		row.Requests = requests.slots[at].count
-		row.HitRatio = ratio(requests.slots[at].hits, row.Requests)
+		row.HitRatio = ratio(requests.slots[at].hitCount, row.Requests)
 	}
 	return row
 }
@@ -241,16 +241,16 @@ func (t *topLists) row(list, i int) Row {
 func (t *topLists) explainFetches(s *topSlot) string {
 	const manyQueries, shortLifetime = 16, 120
 	switch queries := bits.OnesCount64(s.queryHashBits); {
-	case s.lifetime > 0 && s.cause == "uri-miss" && queries >= manyQueries:
+	case s.latestTTL > 0 && s.cause == "uri-miss" && queries >= manyQueries:
 		advice := "see cache.key.query"
 		if name := t.parameters[s.index].mostVaried(manyQueries / 2); name != "" {
 			advice = name + " varies most; " + advice
 		}
 		return fmt.Sprintf("%d or more different query strings: %s", queries, advice)
-	case s.lifetime == 0:
+	case s.latestTTL == 0:
 		return "revalidated for each request"
-	case s.lifetime > 0 && s.lifetime < shortLifetime && s.cause != "vary-miss":
-		return fmt.Sprintf("fresh for only %d s", s.lifetime)
+	case s.latestTTL > 0 && s.latestTTL < shortLifetime && s.cause != "vary-miss":
+		return fmt.Sprintf("fresh for only %d s", s.latestTTL)
 	}
 	return s.reason()
 }

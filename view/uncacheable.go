@@ -21,7 +21,7 @@ func (u uncacheableCounts) add(r *Request) {
 		return
 	}
 	key := HostReason{r.Route, r.cause()}
-	if reasons[key.Reason] == "" {
+	if reasonByCause[key.Reason] == "" {
 		key.Reason = otherLabel
 	}
 	if u[key] == nil && len(u) >= uncacheableMax {

@@ -27,7 +27,7 @@ type testNode struct {
 	*View
 	hits, requests atomic.Uint64
 	problems       []Problem
-	digest         string
+	configDigest   string
 	stop           context.CancelFunc
 }
 
@@ -54,7 +54,7 @@ func runInCluster(t *testing.T, test func(t *testing.T, a, b, c *testNode)) {
 				},
 				LatencyBounds: []time.Duration{time.Millisecond, 3 * time.Millisecond},
 				State:         func() (State, []Endpoint) { return State{}, []Endpoint{{Origin: "web", Nodes: 1, Requests: 2}} },
-				HostsVersion:  func() HostsVersion { return HostsVersion{Digest: n.digest} },
+				HostsVersion:  func() HostsVersion { return HostsVersion{Digest: n.configDigest} },
 				Fingerprint:   func(digest string) string { return "hash of " + digest },
 				Problems:      func() []Problem { return n.problems },
 			})
@@ -80,7 +80,7 @@ func request(kind Kind, target string) Request {
 	return r
 }
 
-func (n *testNode) serve(times int, r Request) {
+func (n *testNode) recordRequests(times int, r Request) {
 	for range times {
 		if n.requests.Add(1); r.Kind == Hit {
 			n.hits.Add(1)
@@ -99,9 +99,9 @@ func checkEqual[T any](t *testing.T, label string, got, want T) {
 func TestOverviewAddsUpAllNodes(t *testing.T) {
 	runInCluster(t, func(t *testing.T, a, b, c *testNode) {
 		for range historySeconds + 20 { // no queries during this time
-			a.serve(1, request(Hit, "/"))
-			b.serve(1, request(Uncacheable, "/cart"))
-			c.serve(2, request(Hit, "/"))
+			a.recordRequests(1, request(Hit, "/"))
+			b.recordRequests(1, request(Uncacheable, "/cart"))
+			c.recordRequests(2, request(Hit, "/"))
 			time.Sleep(time.Second)
 		}
 		for _, n := range []*testNode{a, b, c} {
@@ -136,16 +136,16 @@ func TestProblemsAreMergedWorstFirst(t *testing.T) {
 func TestTopLists(t *testing.T) {
 	runInCluster(t, func(t *testing.T, a, b, _ *testNode) {
 		for i := range 400 {
-			a.serve(1, request(Fetched, fmt.Sprint("/search?q=secret", i)))
+			a.recordRequests(1, request(Fetched, fmt.Sprint("/search?q=secret", i)))
 		}
-		a.serve(20, request(Uncacheable, "/cart"))
-		b.serve(10, request(Uncacheable, "/cart"))
-		b.serve(5, request(Fetched, "/news"))
-		a.serve(5, request(Fetched, "/news"))
-		b.serve(15, request(Hit, "/news"))
+		a.recordRequests(20, request(Uncacheable, "/cart"))
+		b.recordRequests(10, request(Uncacheable, "/cart"))
+		b.recordRequests(5, request(Fetched, "/news"))
+		a.recordRequests(5, request(Fetched, "/news"))
+		b.recordRequests(15, request(Hit, "/news"))
 		collapsed := request(Fetched, "/waited")
 		collapsed.Fetch.SharedWith = "another"
-		b.serve(1, collapsed)
+		b.recordRequests(1, collapsed)
 		top := func(host string) map[string][]Row {
 			return a.Overview(t.Context(), OverviewQuery{Lists: ListNames[:], Host: host}).Top
 		}
@@ -169,8 +169,8 @@ func TestTopListUnderLoad(t *testing.T) {
 		rng := rand.New(rand.NewPCG(1, 2))
 		for range 240 {
 			for range 200 {
-				a.serve(1, request(Hit, "/hot"))
-				a.serve(1, request(Hit, fmt.Sprint("/", rng.Uint64())))
+				a.recordRequests(1, request(Hit, "/hot"))
+				a.recordRequests(1, request(Hit, fmt.Sprint("/", rng.Uint64())))
 			}
 			time.Sleep(time.Second)
 		}
@@ -184,8 +184,8 @@ func TestTail(t *testing.T) {
 	runInCluster(t, func(t *testing.T, a, b, c *testNode) {
 		failed := request(Uncacheable, "/x/failed")
 		failed.Status = 502
-		c.serve(1, failed)
-		c.serve(otherRingSize, request(Fetched, "/other"))
+		c.recordRequests(1, failed)
+		c.recordRequests(otherRingSize, request(Fetched, "/other"))
 		tail, _ := a.Tail(Filter{Path: "/x"}, "", 10, FollowRequestsMax)
 		poll := func() (text string) {
 			for _, e := range tail.Poll(t.Context()).Requests {
@@ -194,15 +194,15 @@ func TestTail(t *testing.T) {
 			return text
 		}
 		checkEqual(t, "past", poll(), "c/x/failed ")
-		b.serve(50_000, request(Hit, "/other")) // hardly any hit is sampled now
-		b.serve(1, request(Hit, "/x/1"))
+		b.recordRequests(50_000, request(Hit, "/other")) // hardly any hit is sampled now
+		b.recordRequests(1, request(Hit, "/x/1"))
 		time.Sleep(time.Millisecond)
-		a.serve(1, request(Fetched, "/x/2"))
+		a.recordRequests(1, request(Fetched, "/x/2"))
 		checkEqual(t, "new", poll(), "b/x/1 a/x/2 ")
 		checkEqual(t, "nothing twice", poll(), "")
 		var wg sync.WaitGroup
 		for range 4 {
-			wg.Go(func() { b.serve(250, request(Hit, "/x")) })
+			wg.Go(func() { b.recordRequests(250, request(Hit, "/x")) })
 		}
 		wg.Wait()
 		batch := tail.Poll(t.Context())
@@ -241,7 +241,7 @@ func TestClientTextIsCopiedTruncatedAndEscaped(t *testing.T) {
 	text := unsafe.String(&buffer[0], len(buffer))
 	r := request(Fetched, text)
 	r.Host, r.ID, r.Method, r.UserAgent, r.Referrer = text, text, text, text, text
-	n.serve(1, r)
+	n.recordRequests(1, r)
 	clear(buffer)
 	for _, got := range []string{n.serveTail(&tailQuery{Recent: 1}).Entries[0].Target, n.topRowsOf(byFetches, "")[0].Key, n.topRowsOf(byAgents, "")[0].Key} {
 		if !strings.HasPrefix(got, "/%1B%FF%E2%80%AEäx") || !strings.HasSuffix(got, "x…") || len(got) > 512 {
@@ -266,12 +266,12 @@ func TestParseExplainQuery(t *testing.T) {
 
 func TestOverviewSeparatesErrorsAndShowsTheComparedHash(t *testing.T) {
 	runInCluster(t, func(t *testing.T, a, b, c *testNode) {
-		a.digest, b.digest = "X", "X" // c runs a release that sends no digest
+		a.configDigest, b.configDigest = "X", "X" // c runs a release that sends no digest
 		failed := request(Uncacheable, "/")
 		failed.Status = 502
-		b.serve(2, failed)
-		c.serve(1, failed)
-		c.serve(4, request(Uncacheable, "/"))
+		b.recordRequests(2, failed)
+		c.recordRequests(1, failed)
+		c.recordRequests(4, request(Uncacheable, "/"))
 		time.Sleep(time.Second)
 		o := a.Overview(t.Context(), OverviewQuery{})
 		checkEqual(t, "series", sum(o.Series["uncacheable"]), 7)

@@ -62,7 +62,7 @@ func (f nodeFlags) certificates(name string) (list certs.List, err error) {
 	}
 	response, err := f.send(nodeRequest{method: http.MethodGet, path: "/v1/certificates?name=" + url.QueryEscape(name), timeout: requestTimeout, readResponse: read})
 	if err == nil && response.status != http.StatusOK {
-		err = response.problem()
+		err = response.asError()
 	}
 	return list, err
 }

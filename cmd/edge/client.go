@@ -124,7 +124,7 @@ func (f nodeFlags) callWith(q nodeRequest, result any) error {
 		return err
 	}
 	if resp.status != http.StatusOK {
-		return resp.problem()
+		return resp.asError()
 	}
 	return resp.decode(result)
 }
@@ -214,7 +214,7 @@ func (r *nodeResponse) decode(result any) error {
 }
 
 // problem converts a failure response to an error, using its problem detail (RFC 9457) if it has one.
-func (r *nodeResponse) problem() error {
+func (r *nodeResponse) asError() error {
 	var problem struct{ Detail string }
 	if json.Unmarshal(r.body, &problem) == nil && problem.Detail != "" {
 		return errors.New(problem.Detail)

@@ -18,7 +18,7 @@ import (
 
 // adminNode is a fake node with a real admin listener.
 type adminNode struct {
-	data            string
+	dataDir         string
 	notReadyReasons []string
 	reloadErr       error
 	purges          *fakePurges
@@ -26,12 +26,12 @@ type adminNode struct {
 
 func startAdmin(t *testing.T) *adminNode {
 	t.Helper()
-	n := &adminNode{data: t.TempDir(), purges: &fakePurges{}}
+	n := &adminNode{dataDir: t.TempDir(), purges: &fakePurges{}}
 	s, err := admin.New(admin.Config{Listen: "127.0.0.1:0"}, admin.Sources{
 		Problems: func(context.Context) []view.Problem {
 			return []view.Problem{{Level: view.Critical, What: "origin web is down", Detail: "no\x1banswer"}, {Level: view.Degraded, What: "node fra2 is silent", Where: "on fra1"}}
 		},
-		DataDir:         n.data,
+		DataDir:         n.dataDir,
 		NotReadyReasons: func() []string { return n.notReadyReasons },
 		Status: func() admin.Status {
 			at := time.Now()
@@ -51,7 +51,7 @@ func startAdmin(t *testing.T) *adminNode {
 		err = s.Listen()
 	}
 	if err == nil {
-		err = os.WriteFile(filepath.Join(n.data, node.AddrFile), []byte(s.Addr()+"\n"), 0o644)
+		err = os.WriteFile(filepath.Join(n.dataDir, node.AddrFile), []byte(s.Addr()+"\n"), 0o644)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -71,7 +71,7 @@ func startAdmin(t *testing.T) *adminNode {
 func TestStatus(t *testing.T) {
 	n := startAdmin(t)
 	var out strings.Builder
-	c := statusCmd{nodeFlags: nodeFlags{Data: n.data}}
+	c := statusCmd{nodeFlags: nodeFlags{Data: n.dataDir}}
 	if err := c.run(&out); err != nil {
 		t.Fatal(err)
 	}
@@ -91,7 +91,7 @@ func TestStatus(t *testing.T) {
 func TestReload(t *testing.T) {
 	n := startAdmin(t)
 	var out strings.Builder
-	c := reloadCmd{nodeFlags{Data: n.data}}
+	c := reloadCmd{nodeFlags{Data: n.dataDir}}
 	if err := c.run(&out); err != nil || out.String() != "edge.yaml is active\n" {
 		t.Errorf("%v, %q", err, &out)
 	}
@@ -103,11 +103,11 @@ func TestReload(t *testing.T) {
 
 func TestNodeIsFound(t *testing.T) {
 	n := startAdmin(t)
-	addr, err := os.ReadFile(filepath.Join(n.data, node.AddrFile))
+	addr, err := os.ReadFile(filepath.Join(n.dataDir, node.AddrFile))
 	if err != nil {
 		t.Fatal(err)
 	}
-	token, err := admin.ReadToken(filepath.Join(n.data, admin.TokenFile))
+	token, err := admin.ReadToken(filepath.Join(n.dataDir, admin.TokenFile))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -127,14 +127,14 @@ func TestNodeIsFound(t *testing.T) {
 		flags nodeFlags
 		want  string // part of the error
 	}{
-		{"data directory alone", nodeFlags{Data: n.data}, ""},
+		{"data directory alone", nodeFlags{Data: n.dataDir}, ""},
 		{"flags alone", nodeFlags{Admin: at, Token: token, Data: empty}, ""},
 		{"a URL", nodeFlags{Admin: "http://" + at + "/", Token: token, Data: empty}, ""},
-		{"address by flag, token from the data directory", nodeFlags{Admin: at, Data: n.data}, ""},
+		{"address by flag, token from the data directory", nodeFlags{Admin: at, Data: n.dataDir}, ""},
 		{"flag before data directory", nodeFlags{Admin: at, Token: token, Data: stale}, ""},
 		{"nothing there", nodeFlags{Data: empty}, "--admin or EDGE_ADMIN"},
 		{"no token", nodeFlags{Admin: at, Data: empty}, "--token or EDGE_TOKEN"},
-		{"wrong token", nodeFlags{Data: n.data, Token: "wrong"}, "token is unknown"},
+		{"wrong token", nodeFlags{Data: n.dataDir, Token: "wrong"}, "token is unknown"},
 		{"no node", nodeFlags{Data: stale, Token: token}, "cannot reach a node at http://127.0.0.1:1"},
 		{"a token with the line end of its file", nodeFlags{Admin: at, Token: "\ufeff" + token + "\r\n", Data: empty}, ""},
 		{"an old token in the data directory, the right one beside it", nodeFlags{Admin: at, Data: filepath.Join(beside, "data")}, ""},

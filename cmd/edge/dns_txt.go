@@ -146,7 +146,7 @@ func (c *dnsTXTDeleteCmd) Run() error {
 func (f nodeFlags) changeTXT(method, name string, body []byte) error {
 	resp, err := f.send(nodeRequest{method: method, path: "/v1/dns/txt/" + url.PathEscape(name), body: body, timeout: requestTimeout})
 	if err == nil && resp.status != http.StatusOK {
-		err = resp.problem()
+		err = resp.asError()
 	}
 	return err
 }

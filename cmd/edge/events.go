@@ -32,18 +32,20 @@ func watchEvents[T any](f nodeFlags, path string, handle func(*T) bool) error {
 		return errors.New("the event stream ended: the node stopped or is unreachable, or the token is no longer valid")
 	}})
 	if err == nil && resp.status != http.StatusOK {
-		return resp.problem()
+		return resp.asError()
 	}
 	return err
 }
 
 // columns prints aligned rows. It escapes control characters, so cells cannot affect the terminal.
-type columns struct{ *tabwriter.Writer }
+type tableWriter struct{ *tabwriter.Writer }
 
-func newColumns(w io.Writer) columns { return columns{tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)} }
+func newTableWriter(w io.Writer) tableWriter {
+	return tableWriter{tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)}
+}
 
 // row prints a row; without cells, an empty line that starts a new table.
-func (c columns) row(cells ...string) {
+func (c tableWriter) printRow(cells ...string) {
 	for i := range cells {
 		cells[i] = view.Printable(cells[i])
 	}
@@ -51,9 +53,9 @@ func (c columns) row(cells ...string) {
 }
 
 // field prints a name and its value, unless the value is empty.
-func (c columns) field(name, value string) {
+func (c tableWriter) printField(name, value string) {
 	if value != "" {
-		c.row(name, value)
+		c.printRow(name, value)
 	}
 }
 

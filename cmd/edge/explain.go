@@ -78,34 +78,34 @@ func (c *explainCmd) needsEncoding(e *view.Explanation) bool {
 }
 
 func printExplanation(stdout io.Writer, e *view.Explanation) {
-	w, s := newColumns(stdout), &e.Summary
+	w, s := newTableWriter(stdout), &e.Summary
 	defer w.Flush()
-	w.field("url", s.URL)
-	w.field("route", s.Route)
+	w.printField("url", s.URL)
+	w.printField("route", s.Route)
 	for _, rule := range s.Rules {
-		w.field("matches", rule)
+		w.printField("matches", rule)
 	}
-	w.field("origin", s.Origin)
-	w.field("key", strings.Join(s.Key, "  "))
+	w.printField("origin", s.Origin)
+	w.printField("key", strings.Join(s.Key, "  "))
 	if len(s.Vary) > 0 {
-		w.field("varies by", fmt.Sprintf("%s (%s on %s; select one with -H)", strings.Join(s.Vary, ", "), pluralize(int64(s.Variants), "variant"), s.Node))
+		w.printField("varies by", fmt.Sprintf("%s (%s on %s; select one with -H)", strings.Join(s.Vary, ", "), pluralize(int64(s.Variants), "variant"), s.Node))
 	}
 	if c := s.Copy; c != nil {
-		w.field("response", fmt.Sprintf("%d, %s", c.Status, formatBytes(c.Bytes)))
-		w.field("cache-control", c.CacheControl)
-		w.field("lifetime", formatSeconds(c.Lifetime)+", by "+c.LifetimeFrom)
-		w.field("groups", strings.Join(c.Groups, ", "))
+		w.printField("response", fmt.Sprintf("%d, %s", c.Status, formatBytes(c.Bytes)))
+		w.printField("cache-control", c.CacheControl)
+		w.printField("lifetime", formatSeconds(c.Lifetime)+", by "+c.LifetimeFrom)
+		w.printField("groups", strings.Join(c.Groups, ", "))
 	}
 	for _, p := range s.Purges {
 		name := "purged"
 		if p.Soft {
 			name = "soft-purged"
 		}
-		w.field(name, fmt.Sprintf("%s ago by %s: %s", formatSince(p.Time), p.Actor, p.What))
+		w.printField(name, fmt.Sprintf("%s ago by %s: %s", formatSince(p.Time), p.Actor, p.What))
 	}
-	w.field("note", s.Note)
-	w.row()
-	w.row("NODE", "STORED IN", "AGE", "FRESH FOR", "ETAG", "NOW")
+	w.printField("note", s.Note)
+	w.printRow()
+	w.printRow("NODE", "STORED IN", "AGE", "FRESH FOR", "ETAG", "NOW")
 	for _, n := range e.Nodes {
 		tiers, age, fresh, etag := "-", "-", "-", "-"
 		if c := n.Copy; c != nil {
@@ -114,7 +114,7 @@ func printExplanation(stdout io.Writer, e *view.Explanation) {
 				fresh = formatSeconds(c.TTL)
 			}
 		}
-		w.row(n.Node, tiers, age, fresh, shorten(etag, 24), joinNonEmpty(": ", n.Action, n.Why))
+		w.printRow(n.Node, tiers, age, fresh, shorten(etag, 24), joinNonEmpty(": ", n.Action, n.Why))
 	}
 }
 

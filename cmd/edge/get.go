@@ -63,7 +63,7 @@ func (c *getCmd) Run() error { return c.run(os.Stdout, os.Stderr) }
 
 // run writes the report to stdout, or to stderr if the body goes to stdout.
 func (c *getCmd) run(stdout, stderr io.Writer) error {
-	target, err := c.target()
+	target, err := c.targetURL()
 	if err != nil {
 		return err
 	}
@@ -100,7 +100,7 @@ func (c *getCmd) run(stdout, stderr io.Writer) error {
 }
 
 // target checks the flags and returns the URL with its scheme.
-func (c *getCmd) target() (*url.URL, error) {
+func (c *getCmd) targetURL() (*url.URL, error) {
 	if c.Head {
 		c.Method = http.MethodHead
 	}
@@ -133,7 +133,7 @@ type getClient struct {
 }
 
 func (c *getCmd) client(target *url.URL) (*getClient, func(), error) {
-	dialAddress, err := c.resolver()
+	dialAddress, err := c.addressMapper()
 	if err != nil {
 		return nil, nil, err
 	}
@@ -173,7 +173,7 @@ func (c *getCmd) client(target *url.URL) (*getClient, func(), error) {
 }
 
 // resolver returns a function that applies --resolve: it maps a URL's address to the address to dial.
-func (c *getCmd) resolver() (func(string) string, error) {
+func (c *getCmd) addressMapper() (func(string) string, error) {
 	dial := map[string]string{}
 	for _, entry := range c.Resolve {
 		parts := strings.SplitN(entry, ":", 3)
@@ -242,8 +242,8 @@ func isLoopback(address string) bool {
 func (c *getCmd) fetch(client *getClient, target *url.URL, body io.Writer) (*fetchResult, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), c.Timeout)
 	defer cancel()
-	f := &fetchResult{start: time.Now()}
-	req, err := http.NewRequestWithContext(httptrace.WithClientTrace(ctx, f.trace()), c.Method, target.String(), nil)
+	f := &fetchResult{startedAt: time.Now()}
+	req, err := http.NewRequestWithContext(httptrace.WithClientTrace(ctx, f.clientTrace()), c.Method, target.String(), nil)
 	if err != nil {
 		return f, err
 	}
@@ -269,7 +269,7 @@ func (c *getCmd) fetch(client *getClient, target *url.URL, body io.Writer) (*fet
 	f.mu.Unlock()
 	f.response = resp
 	f.size, err = io.Copy(body, resp.Body)
-	f.done = time.Now()
+	f.finishedAt = time.Now()
 	if err != nil {
 		return f, fmt.Errorf("the body ended early, after %d bytes: %w", f.size, err)
 	}
@@ -278,7 +278,7 @@ func (c *getCmd) fetch(client *getClient, target *url.URL, body io.Writer) (*fet
 
 // trace returns hooks that record timings and 1xx responses. The transport may call them from its own
 // goroutines, even after the response has arrived.
-func (f *fetchResult) trace() *httptrace.ClientTrace {
+func (f *fetchResult) clientTrace() *httptrace.ClientTrace {
 	record := func(at *time.Time) {
 		f.mu.Lock()
 		defer f.mu.Unlock()

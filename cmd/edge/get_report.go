@@ -25,9 +25,9 @@ type fetchResult struct {
 	connReused                                   bool
 	interimResponses                             []interimResponse
 
-	start, done time.Time
-	response    *http.Response
-	size        int64
+	startedAt, finishedAt time.Time
+	response              *http.Response
+	size                  int64
 }
 
 // interimResponse is a 1xx response.
@@ -122,8 +122,8 @@ func (f *fetchResult) formatTimings() string {
 			span("TLS", f.tlsStart, f.tlsDone)
 		}
 	}
-	span("first byte", f.start, f.firstByte)
-	span("total", f.start, f.done)
+	span("first byte", f.startedAt, f.firstByte)
+	span("total", f.startedAt, f.finishedAt)
 	return strings.Join(parts, ", ")
 }
 

@@ -80,7 +80,7 @@ func (c *initCmd) Run() error {
 }
 
 func (c *initCmd) run(stdout io.Writer) error {
-	files, s, err := c.files()
+	files, s, err := c.generateFiles()
 	if err != nil {
 		return fmt.Errorf("init: %w", err)
 	}
@@ -138,7 +138,7 @@ func chownToService(path string) error {
 }
 
 // files generates the files and validates the configuration.
-func (c *initCmd) files() ([]outputFile, *templateData, error) {
+func (c *initCmd) generateFiles() ([]outputFile, *templateData, error) {
 	token, hash := admin.NewToken()
 	s, err := c.newTemplateData(hash)
 	if err != nil {

@@ -48,13 +48,13 @@ func TestInitChecksTheImage(t *testing.T) {
 	} {
 		c := overlayCmd(t)
 		c.Image = image
-		if _, _, err := c.files(); (err == nil) != valid {
+		if _, _, err := c.generateFiles(); (err == nil) != valid {
 			t.Errorf("%q: %v", image, err)
 		}
 	}
 	c := overlayCmd(t)
 	c.Shape, c.Image = "single", "edge:1"
-	if _, _, err := c.files(); err == nil || !strings.Contains(err.Error(), "--shape kubernetes") {
+	if _, _, err := c.generateFiles(); err == nil || !strings.Contains(err.Error(), "--shape kubernetes") {
 		t.Errorf("an image without Kubernetes: %v", err)
 	}
 }

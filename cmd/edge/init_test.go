@@ -123,7 +123,7 @@ func TestInitForAnOrdinaryUser(t *testing.T) {
 // Each commented-out example in the generated edge.yaml is valid when uncommented.
 func TestInitExamples(t *testing.T) {
 	c := &initCmd{Shape: "cluster", Dir: t.TempDir(), Origin: "http://127.0.0.1:9000", Host: []string{"*.example.com", "www.example.com"}, Site: "fra"}
-	files, _, err := c.files()
+	files, _, err := c.generateFiles()
 	if err != nil {
 		t.Fatal(err)
 	}

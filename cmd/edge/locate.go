@@ -47,9 +47,9 @@ func (c *locateCmd) run(stdout io.Writer) error {
 	if c.Countries == (c.Address != "") {
 		return codedError{errors.New("locate: pass either an address or --countries"), exitUsage}
 	}
-	find := c.fromNode
+	find := c.locateViaNode
 	if c.Config != "" {
-		find = c.fromFile
+		find = c.locateFromFile
 	}
 	raw, err := find()
 	if err != nil {
@@ -79,7 +79,7 @@ func (c *locateCmd) run(stdout io.Writer) error {
 }
 
 // fromNode queries a running node.
-func (c *locateCmd) fromNode() (raw json.RawMessage, err error) {
+func (c *locateCmd) locateViaNode() (raw json.RawMessage, err error) {
 	path, query := "/v1/locate", url.Values{"address": {c.Address}}
 	if c.Countries {
 		path, query = "/v1/locate/countries", url.Values{}
@@ -92,7 +92,7 @@ func (c *locateCmd) fromNode() (raw json.RawMessage, err error) {
 }
 
 // fromFile computes the result from the configuration file, without a running node.
-func (c *locateCmd) fromFile() (json.RawMessage, error) {
+func (c *locateCmd) locateFromFile() (json.RawMessage, error) {
 	cfg, err := config.LoadDNS(c.Config)
 	if err != nil {
 		return nil, configError(err)

@@ -94,26 +94,26 @@ func (c *logsCmd) print(stdout io.Writer, e *view.Entry) {
 }
 
 func printRequest(stdout io.Writer, e *view.Entry) {
-	w := newColumns(stdout)
+	w := newTableWriter(stdout)
 	defer w.Flush()
-	w.field("request", fmt.Sprintf("%s %s://%s%s %s", e.Method, e.Scheme, e.Host, e.Target, e.Protocol))
-	w.field("time", e.Time.Local().Format("2006-01-02 15:04:05.000")+" on "+e.Node)
-	w.field("client", joinNonEmpty(", ", e.Client, e.Agent))
-	w.field("referrer", e.Referrer)
-	w.field("trace", e.Trace)
-	w.field("response", fmt.Sprintf("%d, %s in %.1f ms", e.Status, formatBytes(e.Bytes), e.MS))
+	w.printField("request", fmt.Sprintf("%s %s://%s%s %s", e.Method, e.Scheme, e.Host, e.Target, e.Protocol))
+	w.printField("time", e.Time.Local().Format("2006-01-02 15:04:05.000")+" on "+e.Node)
+	w.printField("client", joinNonEmpty(", ", e.Client, e.Agent))
+	w.printField("referrer", e.Referrer)
+	w.printField("trace", e.Trace)
+	w.printField("response", fmt.Sprintf("%d, %s in %.1f ms", e.Status, formatBytes(e.Bytes), e.MS))
 	if e.Aborted {
-		w.field("aborted", "the response was not sent completely")
+		w.printField("aborted", "the response was not sent completely")
 	}
-	w.field("cache", joinNonEmpty(": ", e.Label(), e.Why))
+	w.printField("cache", joinNonEmpty(": ", e.Label(), e.Why))
 	if e.Origin != "" {
-		w.field("fetch", fmt.Sprintf("origin %s, %.1f ms", e.Origin, e.FetchMS))
+		w.printField("fetch", fmt.Sprintf("origin %s, %.1f ms", e.Origin, e.FetchMS))
 	}
-	w.field("shared with", e.SharedWith)
+	w.printField("shared with", e.SharedWith)
 	for i, try := range e.TryList {
 		if i == len(e.TryList)-1 { // the list may omit attempts before the last
 			i = e.Tries - 1
 		}
-		w.field(fmt.Sprint("attempt ", i+1), fmt.Sprintf("%s: %s after %.1f ms", try.Endpoint, cmp.Or(try.Error, strconv.Itoa(try.Status)), try.MS))
+		w.printField(fmt.Sprint("attempt ", i+1), fmt.Sprintf("%s: %s after %.1f ms", try.Endpoint, cmp.Or(try.Error, strconv.Itoa(try.Status)), try.MS))
 	}
 }

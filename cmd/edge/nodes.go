@@ -97,7 +97,7 @@ func orDash(s string) string {
 
 // nodesOutCmd takes a node or site out of DNS.
 type nodesOutCmd struct {
-	nodesChange `embed:""`
+	nodeChangeArgs `embed:""`
 }
 
 // Help implements kong.HelpProvider.
@@ -115,7 +115,7 @@ func (c *nodesOutCmd) Run() error { return c.run("out", os.Stdout) }
 
 // nodesInCmd puts a node or site back into DNS.
 type nodesInCmd struct {
-	nodesChange `embed:""`
+	nodeChangeArgs `embed:""`
 }
 
 // Help implements kong.HelpProvider.
@@ -130,7 +130,7 @@ func (c *nodesInCmd) Run() error { return c.run("in", os.Stdout) }
 
 // nodesGoneCmd declares a node gone.
 type nodesGoneCmd struct {
-	nodesChange `embed:""`
+	nodeChangeArgs `embed:""`
 }
 
 // Help implements kong.HelpProvider.
@@ -146,12 +146,12 @@ Example:
 func (c *nodesGoneCmd) Run() error { return c.run("gone", os.Stdout) }
 
 // nodesChange holds the arguments shared by edge nodes out, in and gone.
-type nodesChange struct {
+type nodeChangeArgs struct {
 	nodeFlags `embed:""`
 	Target    string `arg:"" help:"Name of the node or, for out and in, of the site."`
 }
 
-func (c *nodesChange) run(action string, stdout io.Writer) error {
+func (c *nodeChangeArgs) run(action string, stdout io.Writer) error {
 	if err := c.changeNode(action, c.Target); err != nil {
 		return err
 	}
@@ -166,7 +166,7 @@ func (f nodeFlags) changeNode(action, target string) error {
 	}
 	resp, err := f.send(nodeRequest{method: http.MethodPost, path: "/v1/nodes", body: body, timeout: requestTimeout})
 	if err == nil && resp.status != http.StatusOK {
-		err = resp.problem()
+		err = resp.asError()
 	}
 	if err != nil {
 		return fmt.Errorf("nodes %s: %w", action, err)

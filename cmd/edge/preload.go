@@ -75,13 +75,13 @@ func (c *preloadCmd) run() error {
 		return err
 	}
 	if resp.status != http.StatusAccepted {
-		return resp.problem()
+		return resp.asError()
 	}
 	var receipt preload.Receipt
 	if err := resp.decode(&receipt); err != nil {
 		return err
 	}
-	if err := c.follow(interrupted, &receipt); err != nil {
+	if err := c.followProgress(interrupted, &receipt); err != nil {
 		return fmt.Errorf("%w; run the preload again", err)
 	}
 	if c.JSON {
@@ -133,7 +133,7 @@ func (c *preloadCmd) body(stdin io.Reader) ([]byte, error) {
 }
 
 // follow updates the receipt and shows the progress until the job has ended.
-func (c *preloadCmd) follow(interrupted context.Context, receipt *preload.Receipt) error {
+func (c *preloadCmd) followProgress(interrupted context.Context, receipt *preload.Receipt) error {
 	terminal, logged := node.IsTerminal(os.Stderr), time.Now()
 	for !receipt.Ended() {
 		if terminal || time.Since(logged) >= preloadLogInterval {

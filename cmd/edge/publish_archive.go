@@ -53,7 +53,7 @@ func (c *publishCmd) download(w io.Writer) (size int64, err error) {
 		},
 	})
 	if err == nil && resp.status != http.StatusOK {
-		err = resp.problem()
+		err = resp.asError()
 	}
 	return size, err
 }

@@ -82,13 +82,13 @@ func (c *purgeCmd) run(stdin io.Reader, stdout, progress io.Writer) error {
 		_, err := fmt.Fprintln(to, "nothing was purged: standard input is empty")
 		return err
 	}
-	out := &receiptPrinter{json: c.JSON, wait: c.Wait, countWaitLeft: countTimeout, stdout: stdout, progress: progress}
+	out := &receiptPrinter{json: c.JSON, waitForNodes: c.Wait, countWaitLeft: countTimeout, stdout: stdout, progress: progress}
 	err = c.eachBatch(targets, func(batch []string) error { return c.purge(batch, out) })
 	if closeErr := out.close(); err == nil {
 		err = closeErr
 	}
-	if err != nil && out.targets > 0 {
-		return fmt.Errorf("purge: failed after purging %d targets: %w", out.targets, err)
+	if err != nil && out.targetCount > 0 {
+		return fmt.Errorf("purge: failed after purging %d targets: %w", out.targetCount, err)
 	}
 	if err != nil {
 		return fmt.Errorf("purge: %w", err)
@@ -266,9 +266,9 @@ func (c *purgeCmd) sendWithRetries(q nodeRequest) (*nodeResponse, error) {
 func (c *purgeCmd) rejectionError(resp *nodeResponse, batch []string) error {
 	var problem struct{ Errors []admin.FieldError }
 	if json.Unmarshal(resp.body, &problem) != nil || len(problem.Errors) == 0 {
-		return resp.problem()
+		return resp.asError()
 	}
-	all := []error{resp.problem()}
+	all := []error{resp.asError()}
 	for _, e := range problem.Errors {
 		name := e.Field
 		if _, index, ok := strings.Cut(strings.TrimSuffix(name, "]"), "["); ok {
@@ -287,13 +287,13 @@ func (c *purgeCmd) rejectionError(resp *nodeResponse, batch []string) error {
 
 // receiptPrinter prints the receipts of one command's purges.
 type receiptPrinter struct {
-	json, wait       bool
-	stdout, progress io.Writer
-	table            *tabwriter.Writer
-	purges, targets  int
-	nodes            purgeNodes // only with --wait
-	notes            []string
-	countWaitLeft    time.Duration // remaining time to wait for the nodes' counts
+	json, waitForNodes      bool
+	stdout, progress        io.Writer
+	table                   *tabwriter.Writer
+	purgeCount, targetCount int
+	nodes                   purgeNodes // only with --wait
+	notes                   []string
+	countWaitLeft           time.Duration // remaining time to wait for the nodes' counts
 }
 
 func (o *receiptPrinter) add(raw json.RawMessage, targets int) error {
@@ -301,10 +301,10 @@ func (o *receiptPrinter) add(raw json.RawMessage, targets int) error {
 	if err := json.Unmarshal(raw, &r); err != nil {
 		return fmt.Errorf("cannot read the node's receipt: %w", err)
 	}
-	o.purges++
-	o.targets += targets
-	if o.purges > 1 || targets > 1 {
-		fmt.Fprintf(o.progress, "\r%d targets in %d purges", o.targets, o.purges)
+	o.purgeCount++
+	o.targetCount += targets
+	if o.purgeCount > 1 || targets > 1 {
+		fmt.Fprintf(o.progress, "\r%d targets in %d purges", o.targetCount, o.purgeCount)
 	}
 	if o.json {
 		line, err := json.Marshal(raw) // compacted
@@ -322,9 +322,9 @@ func (o *receiptPrinter) add(raw json.RawMessage, targets int) error {
 	if r.DryRun {
 		id, state = "-", "dry run"
 	}
-	if o.wait && len(r.Nodes) > 1 {
+	if o.waitForNodes && len(r.Nodes) > 1 {
 		memory, disk, r.Note = formatClusterCounts(&r)
-	} else if o.wait && r.DryRun {
+	} else if o.waitForNodes && r.DryRun {
 		r.Note = "a dry run counts only this node's cache, even with --wait"
 	}
 	applied := 0
@@ -333,7 +333,7 @@ func (o *receiptPrinter) add(raw json.RawMessage, targets int) error {
 			applied++
 		}
 	}
-	if o.wait {
+	if o.waitForNodes {
 		o.nodes.add(r.Nodes)
 	}
 	if r.Note != "" {
@@ -344,7 +344,7 @@ func (o *receiptPrinter) add(raw json.RawMessage, targets int) error {
 }
 
 func (o *receiptPrinter) close() error {
-	if o.purges > 1 || o.targets > 1 {
+	if o.purgeCount > 1 || o.targetCount > 1 {
 		fmt.Fprint(o.progress, "\r\x1b[K")
 	}
 	if o.table == nil {

@@ -58,7 +58,7 @@ func TestPurgeWaitRepeatsItsRequestForCounts(t *testing.T) {
 	defer node.Close()
 	c := purgeCmd{All: true, Wait: true, Timeout: time.Second, nodeFlags: nodeFlags{Admin: node.URL, Token: "x"}}
 	var out strings.Builder
-	printer := &receiptPrinter{wait: true, countWaitLeft: time.Minute, stdout: &out, progress: &out}
+	printer := &receiptPrinter{waitForNodes: true, countWaitLeft: time.Minute, stdout: &out, progress: &out}
 	if err := c.purge(nil, printer); err != nil || printer.close() != nil {
 		t.Fatal(err)
 	}

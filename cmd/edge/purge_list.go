@@ -22,7 +22,7 @@ var urlSeparatorPattern = regexp.MustCompile(`(?i)[,;]+"?https?://`)
 func (c *purgeCmd) readTargets(stdin io.Reader) (targets []string, err error) {
 	for _, argument := range c.Targets {
 		if argument != "-" {
-			targets = append(targets, c.split(argument)...)
+			targets = append(targets, c.splitTargets(argument)...)
 			continue
 		}
 		text, err := textfile.ReadFrom(stdin, "standard input", purgeListMax)
@@ -41,7 +41,7 @@ func (c *purgeCmd) readTargets(stdin io.Reader) (targets []string, err error) {
 			continue
 		}
 		for _, line := range textfile.Lines(text) {
-			targets = append(targets, c.split(line)...)
+			targets = append(targets, c.splitTargets(line)...)
 			if url, ok := c.firstColumn(line); ok {
 				targets = append(targets, url)
 			}
@@ -89,7 +89,7 @@ func (c *purgeCmd) firstColumn(line string) (url string, ok bool) {
 // split returns the targets in one line or argument, which may be quoted and separated by spaces,
 // commas or semicolons. A URL may itself contain those punctuation marks, so an ambiguous item yields
 // both the whole item and its parts.
-func (c *purgeCmd) split(line string) (targets []string) {
+func (c *purgeCmd) splitTargets(line string) (targets []string) {
 	switch c.kind() {
 	case purge.Group:
 		return []string{line}

@@ -42,7 +42,7 @@ func TestPurgeWaitShowsNodes(t *testing.T) {
 		n.purges.neverConverges = test.never
 		var out, progress strings.Builder
 		cmd := purgeCmd{All: true, Wait: test.wait, JSON: test.json, Timeout: 10 * time.Millisecond}
-		cmd.Data = n.data
+		cmd.Data = n.dataDir
 		if err := cmd.run(strings.NewReader(""), &out, &progress); (err != nil) != test.never {
 			t.Errorf("%+v: %v", test, err)
 		}

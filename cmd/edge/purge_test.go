@@ -110,7 +110,7 @@ func TestPurgeCommand(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			n := startAdmin(t)
 			var out, progress strings.Builder
-			tt.cmd.Data, tt.cmd.Timeout = n.data, time.Second
+			tt.cmd.Data, tt.cmd.Timeout = n.dataDir, time.Second
 			if err := tt.cmd.run(strings.NewReader(tt.stdin), &out, &progress); err != nil {
 				t.Fatal(err)
 			}
@@ -199,14 +199,14 @@ func TestPurgeCommandFails(t *testing.T) {
 		{"a pattern", purgeCmd{Targets: []string{"http://a/img/*"}}, "", nil, exitUsage, "purge the prefix a/img"},
 		{"not applied everywhere", purgeCmd{All: true, Wait: true, Timeout: 10 * time.Millisecond}, "", func(n *adminNode) { n.purges.neverConverges = true }, exitFailed, "not applied on every node within 10ms"},
 		{"a node that fails", purgeCmd{All: true}, "", func(n *adminNode) { n.purges.err = errors.New("broken") }, exitFailed, "see the node's log"},
-		{"no node", purgeCmd{All: true}, "", func(n *adminNode) { _ = os.Remove(filepath.Join(n.data, node.AddrFile)) }, exitFailed, "no running node"},
+		{"no node", purgeCmd{All: true}, "", func(n *adminNode) { _ = os.Remove(filepath.Join(n.dataDir, node.AddrFile)) }, exitFailed, "no running node"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			n := startAdmin(t)
 			if tt.set != nil {
 				tt.set(n)
 			}
-			if tt.cmd.Data = n.data; tt.cmd.Timeout == 0 {
+			if tt.cmd.Data = n.dataDir; tt.cmd.Timeout == 0 {
 				tt.cmd.Timeout = time.Second
 			}
 			var out, progress strings.Builder

@@ -57,7 +57,7 @@ func (c *statusCmd) run(stdout io.Writer) error {
 }
 
 func printProblems(stdout io.Writer, problems []view.Problem) {
-	w := newColumns(stdout)
+	w := newTableWriter(stdout)
 	defer w.Flush()
 	for _, p := range problems {
 		text, note := joinNonEmpty(": ", p.What, p.Detail), p.Where
@@ -67,10 +67,10 @@ func printProblems(stdout io.Writer, problems []view.Problem) {
 		if note != "" {
 			text += " (" + note + ")"
 		}
-		w.row(strings.ToUpper(p.Level), text)
+		w.printRow(strings.ToUpper(p.Level), text)
 	}
 	if len(problems) > 0 {
-		w.row()
+		w.printRow()
 	}
 }
 

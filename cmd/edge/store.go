@@ -158,7 +158,7 @@ func (c *storeVerifyCmd) run(stdout, stderr io.Writer) error {
 	defer stop()
 	damages := 0
 	for _, dir := range c.directories() {
-		progress := verifyProgress{w: stderr, terminal: node.IsTerminal(stderr), dir: dir}
+		progress := verifyProgress{w: stderr, isTerminal: node.IsTerminal(stderr), dir: dir}
 		err := store.Verify(ctx, dir, progress.update, func(d store.Damage) {
 			damages++
 			fmt.Fprintf(stdout, "%s/%s at %d: %v", dir, d.Segment, d.Offset, d.Err)
@@ -182,7 +182,7 @@ func (c *storeVerifyCmd) run(stdout, stderr io.Writer) error {
 // verifyProgress prints how much of a directory has been read.
 type verifyProgress struct {
 	w             io.Writer
-	terminal      bool
+	isTerminal    bool
 	dir           string
 	bytesRead     int64
 	printedTenths int64 // progress last printed, in tenths of the total
@@ -190,7 +190,7 @@ type verifyProgress struct {
 
 func (p *verifyProgress) update(done, total int64) {
 	p.bytesRead = done
-	if p.terminal {
+	if p.isTerminal {
 		fmt.Fprintf(p.w, "\r%s: %s of %s", p.dir, formatBytes(done), formatBytes(total))
 		return
 	}
@@ -204,7 +204,7 @@ func (p *verifyProgress) update(done, total int64) {
 }
 
 func (p *verifyProgress) end() {
-	if p.terminal {
+	if p.isTerminal {
 		fmt.Fprintln(p.w)
 	}
 }

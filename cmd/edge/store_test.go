@@ -18,7 +18,7 @@ func TestVerifyProgress(t *testing.T) {
 		t.Errorf("%d bytes done, and said %q", p.bytesRead, lines)
 	}
 	out.Reset()
-	p = verifyProgress{w: &out, dir: "d", terminal: true}
+	p = verifyProgress{w: &out, dir: "d", isTerminal: true}
 	p.update(0, 10)
 	p.update(10, 10)
 	p.end()

@@ -90,35 +90,35 @@ func redraw(text string, width, height int) string {
 // the top list.
 func (c *topCmd) print(stdout io.Writer, o *view.Overview, noListReason string, rows int) {
 	printProblems(stdout, o.Problems)
-	w := newColumns(stdout)
+	w := newTableWriter(stdout)
 	defer w.Flush()
-	w.row(fmt.Sprintf("%s  %.1f requests/s, %s/s, %s, %s per minute", o.Time.Local().Format(time.TimeOnly),
+	w.printRow(fmt.Sprintf("%s  %.1f requests/s, %s/s, %s, %s per minute", o.Time.Local().Format(time.TimeOnly),
 		o.Rate, formatBytes(int64(o.ByteRate)), pluralize(o.Connections, "connection"), pluralize(int64(o.Errors), "error")))
-	w.row(fmt.Sprintf("from cache %s of requests, %s of bytes; p99 hit %.1f ms, fetch %.1f ms", percent(o.HitRatio), percent(o.ByteHitRatio), o.HitLatency.P99, o.FetchLatency.P99))
-	w.row()
-	w.row(headingWithCount("NODE", rows, len(o.Nodes)), "STATE", "REQUESTS/S", "FROM CACHE", "OUT/S", "MEMORY", "DISK", "CPU")
+	w.printRow(fmt.Sprintf("from cache %s of requests, %s of bytes; p99 hit %.1f ms, fetch %.1f ms", percent(o.HitRatio), percent(o.ByteHitRatio), o.HitLatency.P99, o.FetchLatency.P99))
+	w.printRow()
+	w.printRow(headingWithCount("NODE", rows, len(o.Nodes)), "STATE", "REQUESTS/S", "FROM CACHE", "OUT/S", "MEMORY", "DISK", "CPU")
 	for _, n := range o.Nodes[:min(len(o.Nodes), rows)] {
 		if s := n.State; s != nil {
-			w.row(n.Name, s.Phase, oneDecimal(n.Rate), percent(n.HitRatio), formatBytes(int64(n.ByteRate)), formatBytes(s.Memory.Bytes), formatBytes(s.Disk.Bytes), percent(n.CPU))
+			w.printRow(n.Name, s.Phase, oneDecimal(n.Rate), percent(n.HitRatio), formatBytes(int64(n.ByteRate)), formatBytes(s.Memory.Bytes), formatBytes(s.Disk.Bytes), percent(n.CPU))
 		} else {
-			w.row(n.Name, n.Missing, "-", "-", "-", "-", "-", "-")
+			w.printRow(n.Name, n.Missing, "-", "-", "-", "-", "-", "-")
 		}
 	}
-	w.row()
-	w.row(headingWithCount("HOST", rows, len(o.Hosts)), "REQUESTS/S", "FROM CACHE", "OUT/S", "ERRORS/S")
+	w.printRow()
+	w.printRow(headingWithCount("HOST", rows, len(o.Hosts)), "REQUESTS/S", "FROM CACHE", "OUT/S", "ERRORS/S")
 	for _, h := range o.Hosts[:min(len(o.Hosts), rows)] {
-		w.row(h.Name, oneDecimal(h.Rate), percent(h.HitRatio), formatBytes(int64(h.ByteRate)), oneDecimal(h.ErrorRate))
+		w.printRow(h.Name, oneDecimal(h.Rate), percent(h.HitRatio), formatBytes(int64(h.ByteRate)), oneDecimal(h.ErrorRate))
 	}
-	w.row()
+	w.printRow()
 	if noListReason != "" {
-		w.row("no top list: " + noListReason)
+		w.printRow("no top list: " + noListReason)
 		return
 	}
 	c.printList(w, o.Top[c.By])
 }
 
-func (c *topCmd) printList(w columns, rows []view.Row) {
-	w.row("PER MINUTE", "TOP "+strings.ToUpper(c.By))
+func (c *topCmd) printList(w tableWriter, rows []view.Row) {
+	w.printRow("PER MINUTE", "TOP "+strings.ToUpper(c.By))
 	for _, r := range rows {
 		amount, note := oneDecimal(r.PerMinute), r.Why
 		if c.By == "bytes" {
@@ -130,7 +130,7 @@ func (c *topCmd) printList(w columns, rows []view.Row) {
 		if r.FetchMS > 0 {
 			note += ", " + oneDecimal(r.FetchMS) + " ms"
 		}
-		w.row(amount, shorten(r.Key, 80), note)
+		w.printRow(amount, shorten(r.Key, 80), note)
 	}
 }
 
