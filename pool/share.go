@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	clientShareDivisor = 8
-	urlShareDivisor    = 4
+	clientSlotsPerFreeSlot = 8
+	urlSlotsPerFreeSlot    = 4
 	// fairShareMin is the smallest limit that is divided among clients. Below it, one client may use
 	// every slot.
 	fairShareMin = 32
@@ -64,7 +64,7 @@ func (s *Shares) Allows(u User, limit int) bool {
 		return false
 	}
 	return free > 0 && (limit < fairShareMin ||
-		(u.Client == 0 || s.clients[u.Client] < clientShareDivisor*free) && (u.URL == 0 || s.urls[u.urlKey()] < urlShareDivisor*free))
+		(u.Client == 0 || s.clients[u.Client] < clientSlotsPerFreeSlot*free) && (u.URL == 0 || s.urls[u.urlKey()] < urlSlotsPerFreeSlot*free))
 }
 
 // Take assigns a slot to u.
