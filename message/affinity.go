@@ -34,7 +34,7 @@ func (r *Request) TakeAffinityCookies(names map[string]bool) {
 	r.Fields = slices.DeleteFunc(r.Fields, func(f Field) bool { return f.Name == "cookie" && f.Value == "" })
 }
 
-// appendCookies appends to r.values either the listed cookies of a header or all others.
+// appendCookies appends to r.valueBuf either the listed cookies of a header or all others.
 func (r *Request) appendCookies(header string, names map[string]bool, listed bool) {
 	for pair := range strings.SplitSeq(header, ";") {
 		if name, _, _ := strings.Cut(pair, "="); names[strings.Trim(name, " \t")] == listed {

@@ -112,7 +112,7 @@ func (r *Request) appendTemplate(b []byte, template route.Template, target strin
 	return b
 }
 
-// placeholder returns the value of any placeholder except {client}.
+// placeholderValue returns the value of any placeholder except {client}.
 func (r *Request) placeholderValue(name, target string, response []Field) string {
 	path, query := SplitTarget(target)
 	switch name {

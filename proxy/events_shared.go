@@ -147,7 +147,7 @@ func (s *subscription) join(key string) bool {
 	return true
 }
 
-// ready reports whether the stream is open and fits the request.
+// isUsable reports whether the stream is open and fits the request.
 func (s *subscription) isUsable(wait bool) bool {
 	if wait {
 		select {

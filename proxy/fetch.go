@@ -53,7 +53,7 @@ func (p *Proxy) FetchShared(ctx context.Context, r *message.Request, conditions 
 // Release lets another fetch reuse the memory of a response whose body is closed. It is optional.
 // The response must not be used afterwards.
 func (resp *Response) Release() {
-	if m := resp.scratch; m != nil && m.originScratch != nil { // m.origin is nil while the origin client may still use the memory
+	if m := resp.scratch; m != nil && m.originScratch != nil { // m.originScratch is nil while the origin client may still use the memory
 		poison.Fields(m.fields)
 		poison.Fields(m.response.Fields)
 		fetchScratchPool.Put(m)
@@ -184,7 +184,7 @@ func (p *Proxy) responseFields(resp *http.Response, fields []message.Field, now 
 	return fields
 }
 
-// scratch is memory that consecutive origin requests reuse.
+// requestScratch is memory that consecutive origin requests reuse.
 type requestScratch struct {
 	fields        []message.Field
 	originScratch any // see Origin

@@ -78,7 +78,7 @@ func (o *fakeOrigin) Forward(r *http.Request, origin, target string, fields []me
 	return resp, fields, nil
 }
 
-// log lists the requests as "ORIGIN TARGET".
+// requestLog lists the requests as "ORIGIN TARGET".
 func (o *fakeOrigin) requestLog() string {
 	var lines []string
 	for _, r := range o.requests {
@@ -149,8 +149,8 @@ func newFixture(t *testing.T, policy route.Policy, replies map[string]reply, req
 	return &fixture{t, t.Context(), p, o, r, httptest.NewRecorder()}
 }
 
-// pass forwards and relays the request as the cache does for a pass, and reports whether the response
-// was aborted.
+// passThrough forwards and relays the request as the cache does for a pass, and reports whether the
+// response was aborted.
 func (f *fixture) passThrough(w http.ResponseWriter) (aborted bool) {
 	defer func() {
 		cause := recover()
@@ -174,7 +174,7 @@ func (f *fixture) passThrough(w http.ResponseWriter) (aborted bool) {
 	return false
 }
 
-// mustPass is like pass, but fails the test if the response is aborted.
+// mustPassThrough is like passThrough, but fails the test if the response is aborted.
 func (f *fixture) mustPassThrough() {
 	f.t.Helper()
 	if f.passThrough(f.w) {

@@ -53,8 +53,8 @@ func allowsUntrusted(name string, r *message.Request) bool {
 
 var headerSeparatorReplacer = strings.NewReplacer("_", "-", ".", "-")
 
-// isAlias reports whether a client's header is another spelling (see route.SameHeaderName) of one that
-// edge drops, sets or removes.
+// isHeaderAlias reports whether a client's header is another spelling (see route.SameHeaderName) of one
+// that edge drops, sets or removes.
 func isHeaderAlias(name string, r *message.Request, asIs bool) bool {
 	rt := r.Route
 	other := func(own string) bool { return own != name && route.SameHeaderName(own, name) }

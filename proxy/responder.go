@@ -24,9 +24,9 @@ type Responder struct {
 	cacheable bool      // see AllowCompression
 
 	scratch         requestScratch
-	onInformational func(int, []message.Field) // x.relayEarly, bound once
+	onInformational func(int, []message.Field) // x.relayInformational, bound once
 
-	informationalMu  sync.Mutex // guards final: a 1xx may arrive on another goroutine
+	informationalMu  sync.Mutex // guards gotFinalResponse: a 1xx may arrive on another goroutine
 	gotFinalResponse bool       // the final response has arrived
 }
 
@@ -80,7 +80,7 @@ func (x *Responder) Forward() (Response, error) {
 	return resp, err
 }
 
-// relayEarly relays a 1xx response unless the final one has arrived.
+// relayInformational relays a 1xx response unless the final one has arrived.
 func (x *Responder) relayInformational(status int, fields []message.Field) {
 	x.informationalMu.Lock()
 	defer x.informationalMu.Unlock()

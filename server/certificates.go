@@ -41,7 +41,7 @@ type keyPair struct {
 type certificateSet struct {
 	pairs  []keyPair
 	byName map[string][]*tls.Certificate // in configuration order; wildcards under "*.example.com"
-	// fallback is served if no certificate matches the client's name. If it is nil, the handshake
+	// fallbackCert is served if no certificate matches the client's name. If it is nil, the handshake
 	// fails.
 	fallbackCert *tls.Certificate
 	// isDevelopment is true if no certificates are configured and the set holds a generated one.

@@ -30,7 +30,7 @@ import (
 const (
 	developmentCALifetime   = 365 * 24 * time.Hour
 	developmentCertLifetime = 30 * 24 * time.Hour
-	// renewBefore is how long before expiry a certificate is regenerated.
+	// developmentRenewalMargin is how long before expiry a certificate is regenerated.
 	developmentRenewalMargin = 7 * 24 * time.Hour
 	// maxDevelopmentNames bounds the size of the certificate.
 	maxDevelopmentNames = 100

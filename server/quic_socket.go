@@ -25,7 +25,7 @@ import (
 )
 
 const (
-	connectionIDBytes = 6  // client-chosen IDs have at least 8 bytes (RFC 9000 7.2)
+	connectionIDBytes = 6  // below the 8-byte minimum of a client's initial ID (RFC 9000 7.2), so processTagOf can tell them apart
 	numProcessTags    = 16 // more than a node's maximum number of processes
 	inboxBytes        = 4 << 20
 	forwardedBytesMax = 2048

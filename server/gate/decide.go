@@ -214,7 +214,7 @@ func (x *Exchange) routeAndCheck() (v access.Verdict, decided bool) {
 	return x.checkAccess()
 }
 
-// match returns the route for the request's host and target, before rules.
+// matchRoute returns the route for the request's host and target, before rules.
 func (x *Exchange) matchRoute() (*route.Route, error) {
 	hooks, req := &x.listener.hooks, &x.Request
 	matched, err := hooks.Match(req.Host, req.Target)

@@ -197,7 +197,7 @@ func (m *WriteMeter) onTimer() {
 	}
 }
 
-// check reports whether the client has just been found too slow.
+// detectTooSlow reports whether the client has just been found too slow.
 func (m *WriteMeter) detectTooSlow(limits *Limits) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()

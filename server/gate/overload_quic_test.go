@@ -17,7 +17,8 @@ type quicServer struct {
 
 const quicHandshakeCost = 10 * time.Millisecond // 100 per second
 
-// arrive simulates a handshake that arrives gap after the previous one, and returns its latency.
+// simulateArrival simulates a handshake that arrives gap after the previous one, and returns its
+// latency.
 func (s *quicServer) simulateArrival(gap time.Duration) (took time.Duration, refused bool) {
 	s.now = s.now.Add(gap)
 	for len(s.completionTimes) > 0 && !s.completionTimes[0].After(s.now) {
@@ -42,8 +43,8 @@ func (s *quicServer) simulateArrival(gap time.Duration) (took time.Duration, ref
 	return s.busyUntil.Sub(s.now), false
 }
 
-// load sends evenly spaced handshakes, and returns how many were served within a second and how many
-// were refused.
+// simulateLoad sends evenly spaced handshakes, and returns how many were served within a second and how
+// many were refused.
 func (s *quicServer) simulateLoad(count int, within time.Duration) (served, refused int) {
 	for range count {
 		if took, no := s.simulateArrival(within / time.Duration(count)); no {

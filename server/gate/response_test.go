@@ -31,7 +31,7 @@ type fakeStream struct {
 	calls             []string
 	body              io.Reader // the request body
 	trailers          []message.Field
-	writeErr          error // returned from write number failFrom onward
+	writeErr          error // returned from write number firstFailingWrite onward
 	firstFailingWrite int
 	writes            int
 	written           bytes.Buffer

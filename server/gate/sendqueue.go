@@ -18,7 +18,7 @@ type SendQueue struct {
 	setUnsentLimitFunc func(fd uintptr)
 	ackRate            readRate
 
-	// The arguments and results of query.
+	// The arguments and results of getsockoptFunc.
 	getsockoptFunc func(fd uintptr)
 	level, option  uintptr
 	result         unix.TCPInfo
@@ -48,7 +48,7 @@ func NewSendQueue(c net.Conn) *SendQueue {
 	return q
 }
 
-// get reads a socket option into q.result.
+// readSocketOption reads a socket option into q.result.
 func (q *SendQueue) readSocketOption(level, option uintptr) bool {
 	q.level, q.option = level, option
 	return q.socket != nil && q.socket.Control(q.getsockoptFunc) == nil && q.resultLen > 0

@@ -50,7 +50,7 @@ type outBuffer struct {
 	fields [32]message.Field // scratch space for a hit's headers
 }
 
-// date caches the formatted Date header for one second.
+// cachedDate holds the formatted Date header for one second.
 type cachedDate struct {
 	second int64
 	text   string

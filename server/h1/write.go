@@ -73,7 +73,7 @@ func (c *conn) send(body []byte) error {
 	return err
 }
 
-// fail marks the connection as broken after a write error.
+// markBroken marks the connection as broken after a write error.
 func (c *conn) markBroken(err error) {
 	c.broken, c.closeAfterRequest = true, true
 	if errors.Is(err, gate.ErrTooSlow) {

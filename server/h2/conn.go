@@ -61,7 +61,7 @@ type conn struct {
 	listener       *gate.Listener
 	nc             net.Conn
 	underlyingConn net.Conn    // the connection underneath TLS; closing it never blocks
-	cork           gate.Corker // underlying, if it is a Corker
+	cork           gate.Corker // underlyingConn, if it is a Corker
 	tlsBytes       gate.TLSWriteCounter
 	tls            *tls.ConnectionState
 	clientAddr     netip.AddrPort
@@ -402,7 +402,7 @@ func (c *conn) Drain() {
 // request.
 func (c *conn) firstRequestDeadline() time.Time { return c.idleSince.Add(firstRequestGrace) }
 
-// drained reports whether the final GOAWAY is queued and no streams or handlers remain.
+// isDrainComplete reports whether the final GOAWAY is queued and no streams or handlers remain.
 func (c *conn) isDrainComplete() bool {
 	return c.drainStage == drainFinal && c.isIdle() && c.orphanedHandlers == 0
 }

@@ -43,9 +43,9 @@ type entry struct {
 
 // decoder holds the dynamic table. The zero value is an empty table.
 type decoder struct {
-	arena          []byte // live bytes are arena[from:]
+	arena          []byte // live bytes are arena[arenaStart:]
 	arenaStart     int
-	entries        []entry // a ring; the newest is at next - 1
+	entries        []entry // a ring; the newest is at nextEntryIndex - 1
 	nextEntryIndex int
 	count          int
 	size           int // as defined by RFC 7541 4.1

@@ -83,7 +83,7 @@ func (b *batchClient) fetch(from, n int) (body int, err error) {
 	return body, err
 }
 
-// warm requests each path until it is a cache hit.
+// warmCache requests each path until it is a cache hit.
 func warmCache(tb testing.TB, c *client, paths ...string) {
 	tb.Helper()
 	for _, path := range paths {

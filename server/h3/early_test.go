@@ -81,7 +81,7 @@ func (r *relay) release() {
 	}
 }
 
-// sessionCache is a TLS session cache that signals each Put on got.
+// sessionCache is a TLS session cache that signals each Put on sessionStored.
 type sessionCache struct {
 	tls.ClientSessionCache
 	sessionStored chan struct{}

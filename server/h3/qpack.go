@@ -35,7 +35,7 @@ func (s *sectionDecoder) readPrefix() error {
 	return nil
 }
 
-// next reads a field line. It must only be called while rest is not empty.
+// next reads a field line. It must only be called while unread is not empty.
 func (s *sectionDecoder) next() (name, value string, err error) {
 	var ok bool
 	switch b := s.unread[0]; {
@@ -72,8 +72,8 @@ func (s *sectionDecoder) readStaticEntry(bits uint) (*entry, bool) {
 	return &staticTable[i], true
 }
 
-// integer reads a prefixed integer (RFC 9204 4.1.1). It accepts the 62 bits that the RFC requires, and
-// rejects larger values and excessive padding.
+// readInteger reads a prefixed integer (RFC 9204 4.1.1). It accepts the 62 bits that the RFC requires,
+// and rejects larger values and excessive padding.
 func (s *sectionDecoder) readInteger(bits uint) (uint64, bool) {
 	n, used := readInteger(s.unread, bits)
 	s.unread = s.unread[max(used, 0):]
@@ -111,8 +111,8 @@ func readInteger(b []byte, bits uint) (n uint64, used int) {
 	return 0, 0
 }
 
-// string reads a string literal. bits is the size of its length prefix, and the bit above the prefix is
-// the Huffman flag.
+// readString reads a string literal. bits is the size of its length prefix, and the bit above the
+// prefix is the Huffman flag.
 func (s *sectionDecoder) readString(bits uint) (string, bool) {
 	if len(s.unread) == 0 {
 		return "", false

@@ -21,7 +21,7 @@ import (
 type rawConn struct {
 	t             testing.TB
 	q             *quic.Conn
-	controlStream *bufio.Reader // the server's control stream; nil until settings is called
+	controlStream *bufio.Reader // the server's control stream; nil until readSettings is called
 }
 
 func newRawConn(t testing.TB, q *quic.Conn) *rawConn { return &rawConn{t: t, q: q} }
@@ -33,7 +33,7 @@ func (c *rawConn) timeoutContext() context.Context {
 	return ctx
 }
 
-// settings reads the server's SETTINGS and returns them.
+// readSettings reads the server's SETTINGS and returns them.
 func (c *rawConn) readSettings() map[uint64]uint64 {
 	c.t.Helper()
 	s, err := c.q.AcceptUniStream(c.timeoutContext())
@@ -71,7 +71,7 @@ func (c *rawConn) readVarint() uint64 {
 	return n
 }
 
-// frame reads one frame from the server's control stream.
+// readControlFrame reads one frame from the server's control stream.
 func (c *rawConn) readControlFrame() (kind uint64, payload []byte) {
 	c.t.Helper()
 	kind = c.readVarint()
@@ -82,7 +82,7 @@ func (c *rawConn) readControlFrame() (kind uint64, payload []byte) {
 	return kind, payload
 }
 
-// goaway reads the next GOAWAY.
+// readGoaway reads the next GOAWAY.
 func (c *rawConn) readGoaway() uint64 {
 	c.t.Helper()
 	if c.controlStream == nil {
@@ -190,7 +190,7 @@ func (s *stream) response() *response {
 	return a
 }
 
-// head reads up to the final header.
+// readHeader reads up to the final header.
 func (s *stream) readHeader() *response {
 	s.t.Helper()
 	a := &response{}
