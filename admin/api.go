@@ -83,14 +83,15 @@ type Tier struct {
 	Error string `json:"error,omitempty"`
 }
 
-// health always responds with 200, to show that the process is alive.
+// serveHealth always responds with 200, to show that the process is alive.
 func (s *Server) serveHealth(w http.ResponseWriter, _ *http.Request) {
 	writeJSON(w, http.StatusOK, struct {
 		Alive bool `json:"alive"`
 	}{true})
 }
 
-// ready responds with 200 if the node is ready for traffic, and otherwise with 503 and the reasons.
+// serveReadiness responds with 200 if the node is ready for traffic, and otherwise with 503 and the
+// reasons.
 func (s *Server) serveReadiness(w http.ResponseWriter, _ *http.Request) {
 	reasons := s.sources.NotReadyReasons()
 	status := http.StatusOK
@@ -110,7 +111,7 @@ type drainResult struct {
 	Warnings []string `json:"warnings,omitempty"`
 }
 
-// drain returns a handler that drains or undrains the node and responds with its new readiness.
+// drainHandler returns a handler that drains or undrains the node and responds with its new readiness.
 func (s *Server) drainHandler(on bool) http.HandlerFunc {
 	action := "undrain"
 	if on {
@@ -159,7 +160,7 @@ func (s *Server) status(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, http.StatusOK, st)
 }
 
-// config streams the configuration, which is many megabytes with ten thousand hosts.
+// serveConfig streams the configuration, which is many megabytes with ten thousand hosts.
 func (s *Server) serveConfig(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
 	out := &trackingWriter{Writer: w}

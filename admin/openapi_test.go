@@ -103,7 +103,7 @@ func (c *apiContract) documentedResponses() (all []string) {
 	return all
 }
 
-// template returns the documented path template that matches path, preferring an exact match.
+// pathTemplateFor returns the documented path template that matches path, preferring an exact match.
 func (c *apiContract) pathTemplateFor(path string) string {
 	paths, _ := c.lookup("paths")
 	if _, ok := paths[path]; ok {
@@ -119,7 +119,7 @@ func (c *apiContract) pathTemplateFor(path string) string {
 	return ""
 }
 
-// check records a violation if the request or response does not match the document.
+// recordIfInvalid records a violation if the request or response does not match the document.
 func (c *apiContract) recordIfInvalid(r *http.Request, body string, w *httptest.ResponseRecorder) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

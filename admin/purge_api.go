@@ -43,7 +43,8 @@ type purgesLinks struct {
 	Events string `json:"events"`
 }
 
-// purges returns the purge backend. If the node has none, it writes an error response and returns nil.
+// purgesOrError returns the purge backend. If the node has none, it writes an error response and
+// returns nil.
 func (s *Server) purgesOrError(w http.ResponseWriter) Purges {
 	if s.sources.DNSOnly {
 		writeProblem(w, http.StatusNotFound, dnsOnlyProblem)

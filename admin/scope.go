@@ -125,8 +125,8 @@ type tokenUsage struct {
 	lastUsedAt    time.Time
 }
 
-// take consumes cost units and returns 0. If too few are available, it consumes none and returns how
-// long to wait.
+// consumeRateLimit consumes cost units and returns 0. If too few are available, it consumes none and
+// returns how long to wait.
 func (u *tokenUsage) consumeRateLimit(cost int, now time.Time) (wait time.Duration) {
 	u.mu.Lock()
 	defer u.mu.Unlock()

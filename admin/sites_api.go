@@ -75,7 +75,8 @@ func (s *Server) siteEndpoints() []endpoint {
 	}
 }
 
-// sites returns the published sites. If they are unavailable, it responds with 503 and returns nil.
+// sitesOrError returns the published sites. If they are unavailable, it responds with 503 and returns
+// nil.
 func (s *Server) sitesOrError(w http.ResponseWriter) *publish.Sites {
 	sites := s.sources.Sites()
 	if s.sources.DNSOnly {

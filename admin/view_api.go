@@ -23,7 +23,8 @@ const (
 	explainBytesMax = 64 << 10
 )
 
-// view returns the node's view. If it is unavailable, it writes an error response and returns nil.
+// viewOrError returns the node's view. If it is unavailable, it writes an error response and returns
+// nil.
 func (s *Server) viewOrError(w http.ResponseWriter) *view.View {
 	if s.purgesOrError(w) == nil { // both become available when the node starts serving
 		return nil
@@ -86,8 +87,8 @@ func (s *Server) tail(w http.ResponseWriter, r *http.Request) {
 	s.streamPolledEvents(w, r, []Scope{ScopeRequests}, follow > 0, func() any { return tail.Poll(r.Context()) })
 }
 
-// poll sends the result of next as an event. If repeat is set, it does so every second, until the
-// client disconnects or its token no longer has all the scopes.
+// streamPolledEvents sends the result of next as an event. If repeat is set, it does so every second,
+// until the client disconnects or its token no longer has all the scopes.
 func (s *Server) streamPolledEvents(w http.ResponseWriter, r *http.Request, scopes []Scope, repeat bool, next func() any) {
 	s.viewStreamLimit.serve(w, r, func(out *eventStream) {
 		if slices.Contains(scopes, ScopeRequests) {

@@ -32,7 +32,7 @@ func accountVersion(replaced *record, created time.Time) int64 {
 	return end - max(created.UnixMilli(), 1)
 }
 
-// account returns the account, and creates one in memory if there is none.
+// getOrCreateAccount returns the account, and creates one in memory if there is none.
 func (m *Manager) getOrCreateAccount(s *settings) (*record, error) {
 	m.createAccountMu.Lock()
 	defer m.createAccountMu.Unlock()

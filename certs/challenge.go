@@ -98,8 +98,8 @@ func (m *Manager) ALPNChallenge(name string) *tls.Certificate {
 	return m.challenges.get(challengeID{kind: acme.ChallengeTypeTLSALPN01, name: name}).certificate
 }
 
-// announce sends a challenge to all nodes. The order continues even if some do not accept it, because
-// the CA may never contact those.
+// announceChallenge sends a challenge to all nodes. The order continues even if some do not accept it,
+// because the CA may never contact those.
 func (m *Manager) announceChallenge(ctx context.Context, c challenge, hint func(string)) error {
 	if _, err := m.serveChallenge(m.node.Name, c); err != nil {
 		return err

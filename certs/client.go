@@ -30,7 +30,7 @@ type acmeClient struct {
 	log  *slog.Logger
 }
 
-// session is the client for one operation with the CA.
+// caSession is the client for one operation with the CA.
 type caSession struct {
 	*acme.Client
 	log           *zap.Logger
@@ -104,7 +104,7 @@ func (c acmeClient) issue(ctx context.Context, o *order) (*record, error) {
 	return o.issuedRecord(account.Location, blocks)
 }
 
-// register returns the CA's account for o's account key, and creates it if necessary.
+// registerAccount returns the CA's account for o's account key, and creates it if necessary.
 func (ca *caSession) registerAccount(ctx context.Context, o *order) (account acme.Account, err error) {
 	request := acme.Account{PrivateKey: o.account.signer, TermsOfServiceAgreed: true}
 	if o.Email != "" {
@@ -179,8 +179,9 @@ func firstTCPAddress(addresses []string) netip.AddrPort {
 	return netip.AddrPort{}
 }
 
-// order runs certmagic once and returns key and chain in PEM. certmagic's Sync calls may prompt on
-// standard input, and its Async calls retry for 30 days, so the first failure cancels the call.
+// orderCertificate runs certmagic once and returns key and chain in PEM. certmagic's Sync calls may
+// prompt on standard input, and its Async calls retry for 30 days, so the first failure cancels the
+// call.
 func (ca *caSession) orderCertificate(ctx context.Context, o *order, issuer certmagic.ACMEIssuer, account acme.Account, replace bool) (blocks []byte, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

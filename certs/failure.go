@@ -56,8 +56,8 @@ func newFailure(o *order, previous *failure, err error) *failure {
 	return f
 }
 
-// applies reports whether f is still relevant. It is not once there is a newer certificate, or once the
-// method has changed and RetryAfter has passed.
+// isRelevant reports whether f is still relevant. It is not once there is a newer certificate, or once
+// the method has changed and RetryAfter has passed.
 func (f *failure) isRelevant(s *settings, current *record) bool {
 	return f != nil && !revisionOf(current).after(f.Replaces) && (f.Method == s.orderMethodHash || time.Now().Before(f.RetryAfter))
 }

@@ -159,8 +159,8 @@ func (m *Manager) Run(ctx context.Context) error {
 	return nil
 }
 
-// sweep deletes expired certificates and retries failed writes. A name's last certificate is kept until
-// it is replaced, so that the status shows its expiry and a wrong clock cannot destroy it.
+// deleteExpired deletes expired certificates and retries failed writes. A name's last certificate is
+// kept until it is replaced, so that the status shows its expiry and a wrong clock cannot destroy it.
 func (m *Manager) deleteExpired(ctx context.Context) {
 	s, now := m.settings.Load(), time.Now()
 	for _, r := range m.store.all() {
@@ -182,7 +182,7 @@ func (m *Manager) WriteError() error {
 // Stats returns the counters.
 func (m *Manager) Stats() *Stats { return &m.stats }
 
-// pause waits for d, and returns false if ctx ends first.
+// sleepContext waits for d, and returns false if ctx ends first.
 func sleepContext(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-time.After(d):

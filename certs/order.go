@@ -36,7 +36,7 @@ type order struct {
 	currentCert *record // nil unless this is a renewal
 	// announce sends an HTTP-01 or TLS-ALPN-01 challenge to all nodes and waits for their responses.
 	announceChallenge func(context.Context, challenge) error
-	// hints are possible causes, which are added to the CA's error.
+	// likelyCauses are possible causes, which are added to the CA's error.
 	likelyCauses []string
 	// failedValidations counts the order's challenges that the CA has refused or may still refuse.
 	failedValidations int
@@ -49,7 +49,7 @@ func (o *order) addHint(text string) {
 	}
 }
 
-// result builds the record for the certificate that the CA issued.
+// issuedRecord builds the record for the certificate that the CA issued.
 func (o *order) issuedRecord(accountURL string, blocks []byte) (*record, error) {
 	h := header{Account: accountURL, Obtained: time.Now().UTC()}
 	h.key, h.Version = o.recordKey(o.name), revisionOf(o.currentCert).Version+1
@@ -123,7 +123,7 @@ func (m *Manager) obtain(ctx context.Context, o *order) (r *record, err error) {
 	return m.ca.issue(ctx, o)
 }
 
-// diagnose adds the likely causes to the error of an order.
+// addLikelyCauses adds the likely causes to the error of an order.
 func (m *Manager) addLikelyCauses(ctx context.Context, o *order, err error) error {
 	if o.failedValidations > 0 {
 		if o.dnsMismatch = m.ca.dnsMismatch(ctx, o); o.dnsMismatch != "" {

@@ -69,8 +69,8 @@ func callPeers[T any](ctx context.Context, m *Manager, timeout time.Duration, pa
 	return cluster.CallAll[T](ctx, m.client, names, cluster.Request{Path: path, Body: body, Idempotent: true})
 }
 
-// publish sends an update to the peers. It first sends an empty one, so that no key reaches a node with
-// sharing disabled. A peer that misses the update catches up in sync.go or during its own claim.
+// pushToPeers sends an update to the peers. It first sends an empty one, so that no key reaches a node
+// with sharing disabled. A peer that misses the update catches up in sync.go or during its own claim.
 func (m *Manager) pushToPeers(ctx context.Context, u update) {
 	ctx, cancel := context.WithTimeout(ctx, pushTimeout)
 	defer cancel()
@@ -157,9 +157,9 @@ func (m *Manager) merge(from string, u update) {
 	}
 }
 
-// receive stores the valid, new records in memory. It returns the keys of all valid records, new or
-// not, because an account that this node proposed is saved only when a peer sends it back as the one in
-// use.
+// receiveRecords stores the valid, new records in memory. It returns the keys of all valid records, new
+// or not, because an account that this node proposed is saved only when a peer sends it back as the one
+// in use.
 func (m *Manager) receiveRecords(from string, records [][]byte) (keys []key) {
 	for _, data := range records {
 		r, err := decodeValidRecord(data)

@@ -137,7 +137,7 @@ func (m *Manager) scanDueNames() (due []dueName, next time.Time) {
 	return due, next
 }
 
-// rank returns the number of peers that precede a node for a name.
+// peersAheadOf returns the number of peers that precede a node for a name.
 func peersAheadOf(node string, peers []string, name string) (n int) {
 	for _, peer := range peers {
 		if precedes(peer, node, name) {

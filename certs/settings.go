@@ -133,7 +133,7 @@ func (s *settings) coversHosts(name string) bool {
 	return isWildcard(name) && slices.ContainsFunc(s.allNames, func(host string) bool { return s.wildcardCoveredHosts[host] && wildcardOf(host) == name })
 }
 
-// key identifies the configured CA's record for a name.
+// recordKey identifies the configured CA's record for a name.
 func (s *settings) recordKey(name string) key { return key{CA: s.caID, Name: name} }
 
 const nameBytesMax = 253

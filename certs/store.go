@@ -58,8 +58,8 @@ func (s *store) get(k key) *record {
 	return nil
 }
 
-// best returns the certificate to serve, or nil. It prefers valid to expired, then publicly trusted to
-// untrusted, then the configured CA, then the newest.
+// bestCertificate returns the certificate to serve, or nil. It prefers valid to expired, then publicly
+// trusted to untrusted, then the configured CA, then the newest.
 func (s *store) bestCertificate(name, ca string) (best *record) {
 	for _, r := range s.recordsForName(name) {
 		if r.certificate != nil && (best == nil || s.isPreferred(r, best, ca)) {

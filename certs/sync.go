@@ -32,7 +32,7 @@ type peerState struct {
 	failingSince   time.Time // zero if the last sync succeeded
 	// startupSyncDone means that startup no longer waits for this peer.
 	startupSyncDone bool
-	// digest is the peer's settings.digest; "" unless it shares certificates.
+	// settingsDigest is the peer's settings.digest; "" unless it shares certificates.
 	settingsDigest string
 }
 

@@ -148,7 +148,7 @@ func (l *validationLog) put(v *failedValidations) {
 	}
 }
 
-// sweep deletes the counts that have expired.
+// deleteExpired deletes the counts that have expired.
 func (l *validationLog) deleteExpired() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -160,7 +160,7 @@ func (l *validationLog) deleteExpired() {
 	}
 }
 
-// urgent reports whether delaying the order could let the current certificate expire. That is common
+// isUrgent reports whether delaying the order could let the current certificate expire. That is common
 // with the short lifetimes of private CAs, which have no validation limit.
 func (o *order) isUrgent() bool {
 	return o.currentCert.valid(time.Now()) && time.Until(o.currentCert.certificate.Leaf.NotAfter) < urgentWindow

@@ -30,7 +30,7 @@ type step struct {
 	// wantHeader has pairs of name and pattern. An empty pattern means that the header must be absent.
 	wantHeader     []string
 	earlyHintsLink string // Link header of a preceding 103
-	// trailer is the expected value of the X-Check trailer.
+	// wantTrailer is the expected value of the X-Check trailer.
 	wantTrailer string
 }
 

@@ -122,8 +122,8 @@ func (f *certFleet) addHosts(nodes []*certNode, names ...string) {
 	}
 }
 
-// serial returns the serial number of the certificate that the node serves for name, or "" if it serves
-// no valid one.
+// servedSerial returns the serial number of the certificate that the node serves for name, or "" if it
+// serves no valid one.
 func (n *certNode) servedSerial(name string) string {
 	name = strings.Replace(name, "*", "any", 1)
 	conn, err := tls.DialWithDialer(&net.Dialer{Timeout: waitTimeout}, "tcp", n.https, &tls.Config{ServerName: name, InsecureSkipVerify: true})

@@ -89,7 +89,7 @@ func awaitCluster(t *testing.T, nodes []*clusterNode) {
 	}
 }
 
-// post calls the admin API, which must respond with 200.
+// postAdmin calls the admin API, which must respond with 200.
 func (r *comboRound) postAdmin(n *clusterNode, path, body string) error {
 	<-r.adminRateTicker.C
 	if status, text := n.adminRequest(r.t, "POST", path, body); status != http.StatusOK {

@@ -120,11 +120,11 @@ type comboResource struct {
 
 	// reads returns the part of a request that the response depends on: its variant.
 	reads func(*comboRequest) string
-	// requireExactVariant requires the variant that reads selects for the request as the visitor sent
-	// it.
+	// requireExactVariant makes the oracle check that the response's variant equals the result of
+	// calling reads on the visitor's original request.
 	requireExactVariant bool
-	// expectedVariant returns the variant that a visitor must get, for cases in which edge changes the
-	// input of reads.
+	// expectedVariant, if set, returns the variant that the response must contain. Use it instead of
+	// requireExactVariant when edge modifies the request before the origin passes it to reads.
 	expectedVariant func(*comboVisit) string
 	// shouldFail reports whether the application responds to a request with failStatus instead.
 	shouldFail func(*comboRequest) bool
@@ -135,7 +135,7 @@ type comboResource struct {
 	// respond replaces the application's usual way to send the document.
 	respond func(http.ResponseWriter, *http.Request, *comboDocument)
 
-	// probes are sent in several orders. script, if set, runs before them.
+	// probes are sent in several orders. beforeProbes, if set, runs first.
 	probes       []comboProbe
 	beforeProbes func(*comboScenario)
 

@@ -250,7 +250,8 @@ func (s *comboScenario) run() error {
 	return err
 }
 
-// visit sends concurrent requests from visitors whose rights satisfy fit, and checks the responses.
+// sendConcurrently sends concurrent requests from visitors whose rights satisfy fit, and checks the
+// responses.
 func (s *comboScenario) sendConcurrently(requests int, fit func(rights) bool) {
 	visitors := slices.DeleteFunc(slices.Clone(s.site.round.oracle.visitors), func(v *comboVisitor) bool { return v.address == proxyAddress || !fit(v.rights) })
 	var all sync.WaitGroup

@@ -226,8 +226,8 @@ func (c *compose) get(address, path string) (int, string) {
 	return resp.StatusCode, members[len(members)-1] // earlier values come from the shield
 }
 
-// api sends a request to a node's admin API, and decodes the response into result unless it is nil. It
-// returns the status, or 0 if the request fails.
+// callAPI sends a request to a node's admin API, and decodes the response into result unless it is nil.
+// It returns the status, or 0 if the request fails.
 func (c *compose) callAPI(method, node, path, body string, result any) int {
 	c.t.Helper()
 	req, err := http.NewRequest(method, "http://"+composeNodes[node]+":8081"+path, strings.NewReader(body))

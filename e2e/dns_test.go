@@ -367,7 +367,7 @@ func (p *dnsSites) keepFetching(t *testing.T) (stop func()) {
 	}
 }
 
-// command runs an edge command on the node of site i.
+// runEdge runs an edge command on the node of site i.
 func (p *dnsSites) runEdge(t *testing.T, i int, words ...string) string {
 	t.Helper()
 	args := append([]string{"netns", "exec", p.servers[i].name, filepath.Join(binDir, "edge")}, words...)

@@ -26,7 +26,7 @@ type attack struct {
 	event, protocol string
 }
 
-// victim is the node under attack.
+// attackTarget is the node under attack.
 type attackTarget struct {
 	*node
 	tls                    *tls.Config
@@ -159,7 +159,7 @@ func (v *attackTarget) runAttacks(t *testing.T, d time.Duration, attacks ...atta
 	awaitIdle(t, v.node)
 }
 
-// count returns the attack's event count in a page of metrics.
+// eventCount returns the attack's event count in a page of metrics.
 func (a *attack) eventCount(t *testing.T, page string) float64 {
 	t.Helper()
 	if a.event == "edge_messages_stalled_total" {

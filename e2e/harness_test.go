@@ -281,7 +281,7 @@ func (o *sampleOrigin) start(t *testing.T) {
 	})
 }
 
-// requests returns how many requests the origin saw for a path.
+// requestCount returns how many requests the origin saw for a path.
 func (o *sampleOrigin) requestCount(t *testing.T, path string) int64 {
 	t.Helper()
 	resp, err := http.Get(o.url + "/_origin/stats")

@@ -94,7 +94,7 @@ func (r *natRelay) forwardReplies(back *net.UDPConn) {
 	}
 }
 
-// hold buffers the node's packets until release is called.
+// holdPackets buffers the node's packets until releasePackets is called.
 func (r *natRelay) holdPackets() {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -101,7 +101,7 @@ func (p *pageTab) typeKeys(keys string) { p.must(nil, chromedp.Do(p.ctx, chromed
 
 func (p *pageTab) openScreen(screen string) { p.eval(fmt.Sprintf("location.hash = %q", screen)) }
 
-// press waits until an element is visible, focuses it and presses Enter.
+// focusAndPressEnter waits until an element is visible, focuses it and presses Enter.
 func (p *pageTab) focusAndPressEnter(selector string) {
 	p.t.Helper()
 	p.await(fmt.Sprintf("visible(%q)[0]?.focus(), document.activeElement.matches(%[1]q)", selector))

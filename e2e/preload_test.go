@@ -85,7 +85,7 @@ func (n *node) visit(t *testing.T, path string, header http.Header) {
 	}
 }
 
-// shell runs a script whose edge commands use this node. It checks the exit code and returns the
+// runScript runs a script whose edge commands use this node. It checks the exit code and returns the
 // output.
 func (n *node) runScript(t *testing.T, code int, script string) string {
 	t.Helper()

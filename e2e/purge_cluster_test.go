@@ -125,7 +125,7 @@ func (r *purgeReceipt) stateOf(node string) string {
 	return ""
 }
 
-// api sends a request to the node's admin API and returns the status. It decodes a successful JSON
+// callAPI sends a request to the node's admin API and returns the status. It decodes a successful JSON
 // response into result, unless that is nil.
 func (n *clusterNode) callAPI(t *testing.T, method, path, body string, result any) int {
 	t.Helper()

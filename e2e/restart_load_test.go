@@ -28,7 +28,7 @@ import (
 	"edgecdn/cmd/origin/script"
 )
 
-// processes returns the PIDs of a node's running processes. It finds them by their arguments, which
+// runningPIDs returns the PIDs of a node's running processes. It finds them by their arguments, which
 // contain a path that is unique to the test.
 func (n *node) runningPIDs() (pids []int) {
 	files, _ := filepath.Glob("/proc/[0-9]*/cmdline")

@@ -82,7 +82,7 @@ func startSharing(t *testing.T, sites ...string) *sharedCluster {
 	return c
 }
 
-// edit applies old, new string pairs to the node's configuration file. A running node reloads it.
+// editConfig applies old, new string pairs to the node's configuration file. A running node reloads it.
 func (n *clusterNode) editConfig(t *testing.T, pairs ...string) {
 	file := n.args[len(n.args)-1]
 	writeFile(t, file+".new", strings.NewReplacer(pairs...).Replace(readText(t, file)))
@@ -114,7 +114,7 @@ func (c *sharedCluster) open(n *clusterNode, path string) (*http.Response, error
 	return c.client.Do(req)
 }
 
-// version returns the version of a path that a node serves.
+// servedVersion returns the version of a path that a node serves.
 func (c *sharedCluster) servedVersion(t *testing.T, n *clusterNode, path string) (version int64) {
 	resp, err := c.open(n, path)
 	if err != nil {
@@ -146,7 +146,7 @@ func (c *sharedCluster) requestBurst(t *testing.T, path string, clients int) int
 	return c.fetches.get(path).Load() - before
 }
 
-// sum adds up the metric series that match a pattern, across all nodes.
+// sumMetric adds up the metric series that match a pattern, across all nodes.
 func (c *sharedCluster) sumMetric(t *testing.T, series string) (sum int) {
 	for _, n := range c.nodes {
 		for _, m := range regexp.MustCompile(`(?m)^(?:`+series+`) (\d+)$`).FindAllStringSubmatch(n.adminText(t, "/metrics"), -1) {

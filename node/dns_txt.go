@@ -90,8 +90,8 @@ func (t *txtRecords) updateResponder() {
 	}
 }
 
-// check validates a record. Its zone is checked only if this node has a responder, because other nodes
-// do not know the zones.
+// validateRecord validates a record. Its zone is checked only if this node has a responder, because
+// other nodes do not know the zones.
 func (t *txtRecords) validateRecord(record *dnsgeo.TXTRecord) error {
 	if t.n.dns != nil {
 		return t.n.dns.CheckTXT(record, time.Now())
@@ -99,7 +99,8 @@ func (t *txtRecords) validateRecord(record *dnsgeo.TXTRecord) error {
 	return dnsgeo.CheckTXT(record, time.Now())
 }
 
-// change stores the records in set, which must have been validated, and then deletes those in drop.
+// setAndDelete stores the records in set, which must have been validated, and then deletes those in
+// drop.
 func (t *txtRecords) setAndDelete(set, drop []dnsgeo.TXTRecord) error {
 	defer t.updateResponder()
 	t.mu.Lock()

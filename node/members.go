@@ -13,7 +13,7 @@ import (
 	"edgecdn/cluster"
 )
 
-// nodes lists the cluster's members for the admin API.
+// listNodes lists the cluster's members for the admin API.
 func (n *node) listNodes() admin.NodeList {
 	list := admin.NodeList{Nodes: []admin.Node{}}
 	if n.state.currentPhase() == phaseStarting || n.cluster == nil {

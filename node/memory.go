@@ -41,8 +41,8 @@ type memoryUse struct {
 	uncollectableBytes int64 // the part of runtimeBytes that a collection would not free
 }
 
-// ceiling is the most that the node plans to use. The rest of the limit is for code, the page
-// cache, and growth between measurements.
+// plannedMaxBytes is the most memory that the node plans to use. The rest of the limit is for code, the
+// page cache, and growth between measurements.
 func (m memoryUse) plannedMaxBytes() int64 {
 	return m.limit - m.limit/16 - min(programBytes, m.limit/8)
 }
@@ -62,8 +62,8 @@ func (m memoryUse) headroom() int64 {
 	return m.plannedMaxBytes() - m.nonRuntimeBytes - m.uncollectableBytes - m.uncollectableBytes/4
 }
 
-// exhausted reports whether the node is over its ceiling by so much that neither refusing new work nor
-// garbage collection has been enough.
+// isExhausted reports whether the node is over plannedMaxBytes by so much that neither refusing new
+// work nor garbage collection has been enough.
 func (m memoryUse) isExhausted() bool {
 	return m.nonRuntimeBytes+m.uncollectableBytes > m.plannedMaxBytes() && m.nonRuntimeBytes+m.runtimeBytes > m.plannedMaxBytes()+m.limit/64
 }

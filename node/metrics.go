@@ -21,7 +21,7 @@ import (
 // protocolNames are the values of the protocol label, indexed by message.Proto - 1.
 var protocolNames = [...]string{"h1", "h2", "h3"}
 
-// samples emits all metrics of the node.
+// emitMetrics emits all metrics of the node.
 func (n *node) emitMetrics(to func(admin.Sample)) {
 	emit := emitter(to)
 	if !n.nodeSamples(emit) {

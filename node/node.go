@@ -209,7 +209,8 @@ func (n *node) open(cfg *config.Config) (err error) {
 	return errors.Join(n.certs.Apply(certsConfig(cfg)), n.server.Listen(), n.applyStreams(cfg))
 }
 
-// country returns a client's country for rules, which need the correct value from the first request on.
+// clientCountry returns a client's country for rules, which need the correct value from the first
+// request on.
 func (n *node) clientCountry(client netip.Addr) string {
 	return n.findCountry(client, geo.BuiltinCountry)
 }

@@ -5,7 +5,8 @@ import (
 	"os"
 )
 
-// notify sends a state change to the service manager, if NOTIFY_SOCKET is set. See sd_notify(3).
+// notifyServiceManager sends a state change to the service manager, if NOTIFY_SOCKET is set. See
+// sd_notify(3).
 func notifyServiceManager(state string) error {
 	name := os.Getenv("NOTIFY_SOCKET")
 	if name == "" {

@@ -8,7 +8,7 @@ import (
 	"edgecdn/pool"
 )
 
-// origins returns the state of every configured origin.
+// originStates returns the state of every configured origin.
 func (n *node) originStates() []admin.Origin {
 	if n.state.currentPhase() == phaseStarting {
 		return nil

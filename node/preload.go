@@ -33,7 +33,8 @@ func (n *node) preloadNodes() (nodes []preload.Node) {
 	return nodes
 }
 
-// owner returns the node in site that owns the response to r, or "" if each node stores its own copy.
+// ownerNode returns the node in site that owns the response to r, or "" if each node stores its own
+// copy.
 func (n *node) ownerNode(site string, r *message.Request) string {
 	if !n.cache.Shareable(r) {
 		return ""

@@ -42,7 +42,8 @@ type state struct {
 	announceMu sync.Mutex // ensures that the last phase announced is the latest one read
 }
 
-// enter sets the phase. A goroutine that sees the new phase also sees all writes made before the call.
+// setPhase sets the phase. A goroutine that sees the new phase also sees all writes made before the
+// call.
 func (s *state) setPhase(p phase) { s.phase.Store(int32(p)) }
 
 func (s *state) currentPhase() phase { return phase(s.phase.Load()) }
@@ -78,7 +79,7 @@ func (n *node) notReadyReasons() []string {
 	return nil
 }
 
-// drain starts or stops directing clients to other nodes.
+// setDrained starts or stops directing clients to other nodes.
 func (n *node) setDrained(on bool) error {
 	if p := n.state.currentPhase(); p != phaseServing {
 		return fmt.Errorf("the node is %s", p)

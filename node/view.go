@@ -57,7 +57,7 @@ func (n *node) viewForAdmin() *view.View {
 	return n.view
 }
 
-// observe records a request that has ended. Hits pass through here: it must stay cheap.
+// recordRequest records a request that has ended. Hits pass through here: it must stay cheap.
 func (n *node) recordRequest(x *gate.Exchange, start time.Time, took time.Duration) {
 	r, o := &x.Request, &x.Request.Outcome
 	s := view.Summary{Host: r.Host, Target: x.LoggedTarget(), Status: x.Status, Bytes: x.BodyBytesWritten, Duration: took, ID: r.Trace.ID()}

@@ -27,7 +27,7 @@ func (h *hostHistory) add(second int, c HostCounters) {
 	}
 }
 
-// recent returns the totals from rateWindowSeconds ago and the latest totals.
+// rateWindowTotals returns the totals from rateWindowSeconds ago and the latest totals.
 func (h *hostHistory) rateWindowTotals(second int) (from, to HostCounters) {
 	return h.secondSnapshots[(second+1)%len(h.secondSnapshots)], h.secondSnapshots[second%len(h.secondSnapshots)]
 }

@@ -41,8 +41,8 @@ func (all *parameters) add(seed maphash.Seed, query string) {
 	}
 }
 
-// find returns the slot of a name, or nil if there is no space. A new name takes an empty slot,
-// or else the slot that random selects, unless that parameter is known to vary.
+// slotFor returns the slot of a name, or nil if there is no space. A new name takes an empty slot, or
+// else the slot that random selects, unless that parameter is known to vary.
 func (all *parameters) slotFor(name string, random uint64) *parameter {
 	for i := range all {
 		if p := &all[i]; p.valueHashBits == 0 || string(p.name[:p.nameLength]) == name {

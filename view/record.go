@@ -29,7 +29,8 @@ type sampler struct {
 	estimatedRequests atomic.Uint32 // estimate of this second's requests
 }
 
-// pick returns the number of requests that this sample represents, or 0 if the request is not picked.
+// sampleWeight returns the number of requests that this sample represents, or 0 if the request is not
+// picked.
 func (s *sampler) sampleWeight() uint32 {
 	weight := uint32(1) << s.sampleRateShift.Load()
 	if rand.Uint32()&(weight-1) != 0 {

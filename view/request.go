@@ -107,7 +107,7 @@ func (d diagnosis) withStatus(text string) string {
 	return strings.TrimSuffix(fmt.Sprintf("status %d, %s", d.status, text), ", ")
 }
 
-// reasons maps Cache-Status tokens to descriptions.
+// reasonByCause maps Cache-Status tokens to descriptions.
 var reasonByCause = map[string]string{
 	"no-store": "origin says no-store", "private": "origin says private", "set-cookie": "response sets a cookie",
 	"no-freshness": "origin sets no TTL", "vary-client": "origin varies by client address or request id", "vary-star": "origin says Vary: *", "vary-too-many": "too many headers in Vary",

@@ -148,7 +148,7 @@ func (t *topLists) count(list int, r *Request, text string, weight float64) *top
 	return s
 }
 
-// find returns the slot for a hash, or else the lowest-ranked slot in its set.
+// slotFor returns the slot for a hash, or else the lowest-ranked slot in its set.
 func (l *topList) slotFor(hash uint64) (slot int, found bool) {
 	first := int(hash%(topSlots/topSlotsPerSet)) * topSlotsPerSet
 	slot = first

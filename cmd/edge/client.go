@@ -213,7 +213,7 @@ func (r *nodeResponse) decode(result any) error {
 	return nil
 }
 
-// problem converts a failure response to an error, using its problem detail (RFC 9457) if it has one.
+// asError converts a failure response to an error, using its problem detail (RFC 9457) if it has one.
 func (r *nodeResponse) asError() error {
 	var problem struct{ Detail string }
 	if json.Unmarshal(r.body, &problem) == nil && problem.Detail != "" {

@@ -37,14 +37,14 @@ func watchEvents[T any](f nodeFlags, path string, handle func(*T) bool) error {
 	return err
 }
 
-// columns prints aligned rows. It escapes control characters, so cells cannot affect the terminal.
+// tableWriter prints aligned rows. It escapes control characters, so cells cannot affect the terminal.
 type tableWriter struct{ *tabwriter.Writer }
 
 func newTableWriter(w io.Writer) tableWriter {
 	return tableWriter{tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)}
 }
 
-// row prints a row; without cells, an empty line that starts a new table.
+// printRow prints a row; without cells, an empty line that starts a new table.
 func (c tableWriter) printRow(cells ...string) {
 	for i := range cells {
 		cells[i] = view.Printable(cells[i])
@@ -52,7 +52,7 @@ func (c tableWriter) printRow(cells ...string) {
 	fmt.Fprintln(c, strings.Join(cells, "\t"))
 }
 
-// field prints a name and its value, unless the value is empty.
+// printField prints a name and its value, unless the value is empty.
 func (c tableWriter) printField(name, value string) {
 	if value != "" {
 		c.printRow(name, value)

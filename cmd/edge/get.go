@@ -99,7 +99,7 @@ func (c *getCmd) run(stdout, stderr io.Writer) error {
 	return nil
 }
 
-// target checks the flags and returns the URL with its scheme.
+// targetURL checks the flags and returns the URL with its scheme.
 func (c *getCmd) targetURL() (*url.URL, error) {
 	if c.Head {
 		c.Method = http.MethodHead
@@ -172,7 +172,8 @@ func (c *getCmd) client(target *url.URL) (*getClient, func(), error) {
 	return &getClient{transport, trust}, transport.CloseIdleConnections, nil
 }
 
-// resolver returns a function that applies --resolve: it maps a URL's address to the address to dial.
+// addressMapper returns a function that applies --resolve: it maps a URL's address to the address to
+// dial.
 func (c *getCmd) addressMapper() (func(string) string, error) {
 	dial := map[string]string{}
 	for _, entry := range c.Resolve {
@@ -276,8 +277,8 @@ func (c *getCmd) fetch(client *getClient, target *url.URL, body io.Writer) (*fet
 	return f, nil
 }
 
-// trace returns hooks that record timings and 1xx responses. The transport may call them from its own
-// goroutines, even after the response has arrived.
+// clientTrace returns hooks that record timings and 1xx responses. The transport may call them from its
+// own goroutines, even after the response has arrived.
 func (f *fetchResult) clientTrace() *httptrace.ClientTrace {
 	record := func(at *time.Time) {
 		f.mu.Lock()

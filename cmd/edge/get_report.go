@@ -209,7 +209,7 @@ func explainCacheStatus(values []string) []string {
 		lines = append(lines, fmt.Sprintf("%v %s", item.Value, explainCache(item.Params, previous)))
 		previous = fmt.Sprint(item.Value)
 		if hit, _ := item.Params.Get("hit"); hit == true {
-			lastHit = i // the members before a hit were stored with the response
+			lastHit = i // earlier entries were cached with the response, so they describe a past request
 		}
 	}
 	for i := range lastHit {

@@ -137,7 +137,7 @@ func chownToService(path string) error {
 	return os.Chown(path, id, -1)
 }
 
-// files generates the files and validates the configuration.
+// generateFiles generates the files and validates the configuration.
 func (c *initCmd) generateFiles() ([]outputFile, *templateData, error) {
 	token, hash := admin.NewToken()
 	s, err := c.newTemplateData(hash)

@@ -78,7 +78,7 @@ func (c *locateCmd) run(stdout io.Writer) error {
 	return nil
 }
 
-// fromNode queries a running node.
+// locateViaNode queries a running node.
 func (c *locateCmd) locateViaNode() (raw json.RawMessage, err error) {
 	path, query := "/v1/locate", url.Values{"address": {c.Address}}
 	if c.Countries {
@@ -91,7 +91,7 @@ func (c *locateCmd) locateViaNode() (raw json.RawMessage, err error) {
 	return raw, err
 }
 
-// fromFile computes the result from the configuration file, without a running node.
+// locateFromFile computes the result from the configuration file, without a running node.
 func (c *locateCmd) locateFromFile() (json.RawMessage, error) {
 	cfg, err := config.LoadDNS(c.Config)
 	if err != nil {

@@ -145,7 +145,7 @@ Example:
 // Run marks the node as gone.
 func (c *nodesGoneCmd) Run() error { return c.run("gone", os.Stdout) }
 
-// nodesChange holds the arguments shared by edge nodes out, in and gone.
+// nodeChangeArgs holds the arguments shared by edge nodes out, in and gone.
 type nodeChangeArgs struct {
 	nodeFlags `embed:""`
 	Target    string `arg:"" help:"Name of the node or, for out and in, of the site."`

@@ -132,7 +132,7 @@ func (c *preloadCmd) body(stdin io.Reader) ([]byte, error) {
 	return json.Marshal(q)
 }
 
-// follow updates the receipt and shows the progress until the job has ended.
+// followProgress updates the receipt and shows the progress until the job has ended.
 func (c *preloadCmd) followProgress(interrupted context.Context, receipt *preload.Receipt) error {
 	terminal, logged := node.IsTerminal(os.Stderr), time.Now()
 	for !receipt.Ended() {

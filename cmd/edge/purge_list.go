@@ -86,9 +86,9 @@ func (c *purgeCmd) firstColumn(line string) (url string, ok bool) {
 	return strings.Trim(url, `"`), ok && strings.Trim(rest, `",;`) != ""
 }
 
-// split returns the targets in one line or argument, which may be quoted and separated by spaces,
-// commas or semicolons. A URL may itself contain those punctuation marks, so an ambiguous item yields
-// both the whole item and its parts.
+// splitTargets returns the targets in one line or argument, which may be quoted and separated by
+// spaces, commas or semicolons. A URL may itself contain those punctuation marks, so an ambiguous item
+// yields both the whole item and its parts.
 func (c *purgeCmd) splitTargets(line string) (targets []string) {
 	switch c.kind() {
 	case purge.Group:
