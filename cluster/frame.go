@@ -85,9 +85,9 @@ type heartbeat struct {
 	sentAt      time.Time
 	bootCount   uint64
 	phase       Phase
-	factsDigest uint64 // digest
+	factsDigest uint64
 	report      Report
-	uptime      time.Duration // uptime; 0 from the first release, which does not send it
+	uptime      time.Duration // 0 from the first release, which does not send it
 }
 
 // encode encodes the heartbeat. The time is at a fixed offset, so that stampHeartbeat can update it

@@ -43,7 +43,7 @@ func (c *Cluster) newGossiper(mult int) *gossiper {
 	return g
 }
 
-// preset returns memberlist's timing settings for a preset name.
+// memberlistPreset returns memberlist's timing settings for a preset name.
 func memberlistPreset(name string) *memberlist.Config {
 	switch name {
 	case "wan":

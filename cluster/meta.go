@@ -133,7 +133,7 @@ type reader struct {
 	err error
 }
 
-// take returns the next n bytes without copying them, or nil if fewer remain.
+// readBytes returns the next n bytes without copying them, or nil if fewer remain.
 func (r *reader) readBytes(n int) []byte {
 	if n < 0 || n > len(r.b) {
 		r.b, r.err = nil, errTruncatedMessage

@@ -54,7 +54,7 @@ func (d *dialState) peerMayBeUnaware(now time.Time) bool {
 	return !d.disconnectedSince.IsZero() && now.Sub(d.disconnectedSince) >= peerUnawareDelay
 }
 
-// unawarePeers returns the peers that may not know this node.
+// peersUnawareOfSelf returns the peers that may not know this node.
 func (c *Cluster) peersUnawareOfSelf(now time.Time) map[string]bool {
 	c.peers.mu.Lock()
 	defer c.peers.mu.Unlock()
@@ -346,7 +346,7 @@ func (c *Cluster) receiveHeartbeat(s *stream, h heartbeat) {
 	}
 }
 
-// dropUntrusted closes the streams of peers whose certificate derives from a removed secret.
+// closeUntrustedStreams closes the streams of peers whose certificate derives from a removed secret.
 func (c *Cluster) closeUntrustedStreams() {
 	c.peers.mu.Lock()
 	defer c.peers.mu.Unlock()

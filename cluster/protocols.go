@@ -141,7 +141,7 @@ func (p *protocols) track(conn *tls.Conn, raw *transportConn, node string, signe
 	return c
 }
 
-// deliver hands an authenticated connection to the listener of its protocol, or closes it.
+// deliverToListener hands an authenticated connection to the listener of its protocol, or closes it.
 func (c *Cluster) deliverToListener(ctx context.Context, conn *tls.Conn, raw *transportConn, node string, signer *authority) {
 	c.protocols.mu.Lock()
 	l := c.protocols.listeners[conn.ConnectionState().NegotiatedProtocol]
@@ -161,7 +161,7 @@ func (c *Cluster) deliverToListener(ctx context.Context, conn *tls.Conn, raw *tr
 	}
 }
 
-// dropConns closes the Conns of nodes that are no longer live or trusted.
+// closeDeadOrUntrustedConns closes the Conns of nodes that are no longer live or trusted.
 func (c *Cluster) closeDeadOrUntrustedConns() {
 	c.protocols.mu.Lock()
 	conns := slices.Collect(maps.Keys(c.protocols.conns))

@@ -141,7 +141,8 @@ func (c *Cluster) runAnnouncements(ctx context.Context) {
 	}
 }
 
-// maintain dials peers, logs events, resolves name conflicts and saves the peers file until ctx ends.
+// runMaintenance dials peers, logs events, resolves name conflicts and saves the peers file until ctx
+// ends.
 func (c *Cluster) runMaintenance(ctx context.Context) {
 	tick := time.NewTicker(maintainInterval)
 	defer tick.Stop()

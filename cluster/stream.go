@@ -132,7 +132,7 @@ func (s *stream) close() {
 	s.conn.NetConn().Close() // not tls.Conn.Close, which may block on a write
 }
 
-// up reports whether a frame has been received since the handshake.
+// isEstablished reports whether a frame has been received since the handshake.
 func (s *stream) isEstablished() bool {
 	select {
 	case <-s.established:
@@ -142,7 +142,7 @@ func (s *stream) isEstablished() bool {
 	}
 }
 
-// next dequeues as many frames as fit into the write buffer, and at least one if there is any.
+// dequeueFrames dequeues as many frames as fit into the write buffer, and at least one if there is any.
 func (s *stream) dequeueFrames() [][]byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -160,8 +160,8 @@ func (s *stream) dequeueFrames() [][]byte {
 	return taken
 }
 
-// write runs the writer. It sends only heartbeats until the peer's first frame shows that the peer has
-// accepted the stream.
+// writeLoop runs the writer. It sends only heartbeats until the peer's first frame shows that the peer
+// has accepted the stream.
 func (s *stream) writeLoop() {
 	defer s.close()
 	w := bufio.NewWriterSize(s.conn, writeBufferBytes)
@@ -200,7 +200,7 @@ func (s *stream) writeLoop() {
 	}
 }
 
-// read passes frames to handle until the stream ends, and returns the cause.
+// readLoop passes frames to handle until the stream ends, and returns the cause.
 func (s *stream) readLoop(guard *deadlineConn, handle func(frame) error) error {
 	defer s.close()
 	r := bufio.NewReaderSize(s.conn, 16<<10)

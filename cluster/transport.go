@@ -313,7 +313,7 @@ type transportConn struct {
 	readLimit                  int64 // maximum bytes to read; 0 for no limit
 	bytesRead                  int64
 	usedForCalls               atomic.Bool // it belongs to a Conn
-	releaseUnauthenticatedSlot func()      // frees its unidentified slot; called on authentication or Close
+	releaseUnauthenticatedSlot func()      // called on authentication or Close
 }
 
 // Read returns the replayed first byte, and then reads from the connection, up to the limit.

@@ -149,12 +149,12 @@ func (t *credentials) certificate() (*tls.Certificate, error) {
 	return t.nodeCert, nil
 }
 
-// identity returns the URI that identifies a node in its certificate.
+// nodeURI returns the URI that identifies a node in its certificate.
 func nodeURI(label, name string) *url.URL {
 	return &url.URL{Scheme: certificateScheme, Host: label, Path: "/" + name}
 }
 
-// config returns the TLS configuration for one connection. verify replaces the standard certificate
+// tlsConfig returns the TLS configuration for one connection. verify replaces the standard certificate
 // check, because certificates carry node names and not DNS names.
 func (t *credentials) tlsConfig(protocols ...string) *tls.Config {
 	return &tls.Config{

@@ -34,8 +34,8 @@ type resolution struct {
 	name            string        // the last name looked up, after following CNAMEs
 	usedWildcard    bool          // part of the answer came from a wildcard
 	nodeChoice      nodeChoice    // the nodes chosen for a dynamic name
-	isDynamic       bool          // choice is set
-	locationScope   locationScope // the queries to which location applies
+	isDynamic       bool          // the answer is for a dynamic name; nodeChoice is set
+	locationScope   locationScope // which other clients share this client's location
 	extraDropped    bool          // additional records were dropped to fit the size limit
 	subnetScopeBits uint8         // scope prefix length for the client subnet option
 	location        geo.Location

@@ -115,7 +115,7 @@ func (r *Responder) Apply(cfg Config) error {
 	return nil
 }
 
-// refresh polls the nodes, and installs a new fleet if they have changed.
+// refreshFleet polls the nodes, and installs a new fleet if they have changed.
 func (r *Responder) refreshFleet(now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -27,7 +27,7 @@ func (s *snapshot) addDynamicRecords(q *query, m *dns.Msg, res *resolution) {
 // locationScope describes the queries to which a location applies.
 type locationScope struct {
 	prefixBits uint8 // prefix length to which the location applies
-	// resolver is the network key of the resolver, if the location depends on it; else 0.
+	// resolverNetwork is the network key of the resolver, if the location depends on it; else 0.
 	resolverNetwork uint64
 	// cacheable reports whether all queries with the same network keys have this location.
 	cacheable bool

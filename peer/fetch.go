@@ -82,7 +82,7 @@ func (p *Peers) Fetch(ctx context.Context, node string, q *cache.PeerRequest, ea
 	return resp, p.recordOutcome(m, q, start, resp, err), err
 }
 
-// hedge calls onTimeout unless it is stopped in time.
+// hedgeTimer calls onTimeout unless it is stopped in time.
 type hedgeTimer struct {
 	onTimeout func()
 	mu        sync.Mutex

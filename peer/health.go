@@ -222,7 +222,7 @@ func (p *Peers) Recheck(origin string, request func() *cache.PeerRequest) {
 	}
 }
 
-// check tests a node in the background, by repeating a request that had a storable response.
+// checkInBackground tests a node by repeating a request that had a storable response.
 func (p *Peers) checkInBackground(m *member, template *cache.PeerRequest, done func(failed bool)) {
 	if !p.checkSlots.TryAcquire(1) {
 		done(false)

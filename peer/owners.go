@@ -67,7 +67,8 @@ func (p *Peers) newMember(ctx context.Context, name string) *member {
 	return m
 }
 
-// refresh rebuilds the view, and cancels the requests to nodes that are no longer alive.
+// refreshMembers rebuilds the member snapshot, and cancels the requests to nodes that are no longer
+// alive.
 func (p *Peers) refreshMembers(ctx context.Context) {
 	all, old := p.hooks.Cluster.Members(), p.memberSnapshot.Load()
 	next := &memberSnapshot{members: map[string]*member{}, owners: map[string][]*member{}, ownersKnown: true}

@@ -41,8 +41,8 @@ func (p *Peers) serve(rw http.ResponseWriter, hr *http.Request) {
 	}
 }
 
-// match sets q.Route by this node's rules, and reports whether the key and origin equal those of the
-// requesting node.
+// matchRoute sets q.Route by this node's rules, and reports whether the key and origin equal those of
+// the requesting node.
 func (p *Peers) matchRoute(q *cache.PeerRequest) bool {
 	rt, err := p.hooks.Match(q.Host, q.Target)
 	if err != nil {

@@ -264,7 +264,7 @@ func (n *testNode) editMember(other *testNode, change func(*cluster.Member)) {
 	}
 }
 
-// open sends a request with fields written as "Name: value".
+// sendRequest sends a request with fields written as "Name: value".
 func (n *testNode) sendRequest(method, target string, fields ...string) *http.Response {
 	req := must(http.NewRequest(method, n.frontendServer.URL+target, nil))
 	for _, f := range fields {
@@ -274,7 +274,7 @@ func (n *testNode) sendRequest(method, target string, fields ...string) *http.Re
 	return must(n.frontendServer.Client().Do(req))
 }
 
-// expect gets path and checks the body.
+// expectBody gets path and checks the body.
 func (n *testNode) expectBody(want string, fields ...string) *http.Response {
 	n.site.t.Helper()
 	resp := n.sendRequest("GET", path, fields...)

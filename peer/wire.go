@@ -71,8 +71,8 @@ const (
 
 var errMalformed = errors.New("peer: malformed message")
 
-// digest returns a hash that is equal on two nodes if they would store the same response under the same
-// key.
+// shareKeyDigest returns a hash that is equal on two nodes if they would store the same response under
+// the same key.
 func shareKeyDigest(shareKey string, o Origin) string {
 	sum := sha256.Sum256([]byte(o.Identity + "\n" + shareKey))
 	return base64.RawStdEncoding.EncodeToString(sum[:])

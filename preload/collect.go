@@ -69,7 +69,7 @@ type collector struct {
 	urlBytes     unit.Bytes
 }
 
-// collect returns the job's URLs. It cancels the job if there are too many.
+// collectURLs returns the job's URLs. It cancels the job if there are too many.
 func (j *Job) collectURLs(ctx context.Context) []string {
 	c := collector{Job: j, seen: map[entry]bool{}}
 	for k, urls := range [][]string{kindFile: j.request.URLs, kindSitemap: j.request.Sitemaps, kindPlaylist: j.request.Playlists} {
@@ -110,7 +110,7 @@ func (c *collector) add(ctx context.Context, from source, found entry) {
 	}
 }
 
-// expand fetches a list, following redirects, and adds its entries.
+// expandList fetches a list, following redirects, and adds its entries.
 func (c *collector) expandList(ctx context.Context, l pendingList) error {
 	url := l.url
 	for range redirectsMax + 1 {
@@ -147,7 +147,7 @@ func (c *collector) parse(ctx context.Context, l pendingList, url, text string) 
 	return err
 }
 
-// read fetches a list from its origin, since a cached copy may be outdated.
+// fetchList fetches a list from its origin, since a cached copy may be outdated.
 func (c *collector) fetchList(ctx context.Context, url string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()

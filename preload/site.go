@@ -60,8 +60,8 @@ func (s *siteRun) run(job context.Context, urls []string) {
 	}
 }
 
-// nodes returns the site's serving nodes that must store a URL: its owner, and the nodes that do not
-// share. If owner is "", all must.
+// targetNodes returns the site's serving nodes that must store a URL: its owner, and the nodes that do
+// not share. If owner is "", all must.
 func (s *siteRun) targetNodes(owner string) (names []string) {
 	for _, n := range s.preloader.cfg.Nodes() {
 		ownCopy := (owner == "" || !n.SharesCache) && !slices.Contains(s.skippedNodes, n.Name)

@@ -21,9 +21,10 @@ const (
 	activeLogsMax = 96
 	// logsMax limits the known logs, active and archived.
 	logsMax = 1024
-	// missedLogsMax is how many logs of an earlier release's position a node may be behind on before it
-	// purges its whole cache. It equals the maximum cluster size. The margin to activeLogsMax allows
-	// for nodes that rank the logs differently.
+	// missedLogsMax applies to full positions from peers of earlier releases. If this node is behind in
+	// more than missedLogsMax of the listed logs, it purges its whole cache. The value equals the
+	// maximum cluster size. It is below activeLogsMax because nodes may disagree on which logs are
+	// newest.
 	missedLogsMax = 64
 
 	archiveSlotBytes = 40 << 10 // fits logsMax checkpoints

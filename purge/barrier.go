@@ -90,9 +90,9 @@ func (m *machine) pruneConfirmedLogs() {
 	})
 }
 
-// barrier encodes pairs of a log ID and an entry number. It omits logs that all peers have confirmed or
-// have long been idle. It also omits archived logs, which new nodes may never learn of, unless this
-// node has just caught up with them.
+// encodeBarrier encodes pairs of a log ID and an entry number. It omits logs that all peers have
+// confirmed or have long been idle. It also omits archived logs, which new nodes may never learn of,
+// unless this node has just caught up with them.
 func (m *machine) encodeBarrier(own uint64) []byte {
 	var b []byte
 	for log, t := range m.unconfirmedLogs {

@@ -1,15 +1,17 @@
 package purge
 
-// compare.go exchanges full positions, from which a node learns which purges it has missed.
+// compare.go exchanges full positions (the last applied entry number of each log) with peers, so that a
+// node can detect the purges that it has missed.
 //
-// Every process that accepts a purge adds a log, so there are many, and nearly all are retired. A node
-// lists a log to a peer only until that peer's process has confirmed it. A process never loses a purge,
-// and its successor has a new source ID and starts with no confirmations, whatever happened to the
-// disk. The first comparison after a start therefore lists all logs, and comparisons in an idle cluster
-// are empty.
+// Every process that accepts a purge starts its own log. There are thus many logs, and nearly all are
+// retired: their process has exited. To keep messages small, a node omits a log once the peer has
+// reported the same position in it. This is safe because a running process never loses a purge. A
+// restarted peer may have lost its disk, but it has a new source ID, so its earlier reports are
+// discarded. The first comparison after a start therefore lists all logs, and comparisons in an idle
+// cluster list none.
 //
-// Earlier releases keep their ID across starts and read at most activeLogsMax logs. They are sent the
-// logs with the latest purges every time; see archive.go.
+// Peers of earlier releases keep their ID across restarts and read at most activeLogsMax logs. Every
+// full position sent to them lists the logs with the latest purges; see archive.go.
 
 import "slices"
 

@@ -83,8 +83,8 @@ func (h *head) encode() []byte {
 	return b
 }
 
-// sweptTrailer encodes the swept order. It includes the write counter, so that a trailer left over from
-// an earlier write is invalid.
+// encodeSweptOrderTrailer encodes the swept order. It includes the write counter, so that a trailer
+// left over from an earlier write is invalid.
 func encodeSweptOrderTrailer(writes, swept uint64) []byte {
 	b := binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(nil, writes), swept)
 	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))

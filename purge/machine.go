@@ -259,7 +259,6 @@ func (m *machine) getOrAddLog(log Incarnation, lastPurge int64) *logState {
 	return t
 }
 
-// has reports whether an entry is already applied or in flight.
 func (m *machine) isAppliedOrInFlight(id EntryID) bool {
 	t := m.logs[id.Log]
 	if t == nil {

@@ -48,8 +48,8 @@ func newMemFS(seed uint64) *memFS {
 	}
 }
 
-// step counts a call and returns its injected error, if any. last is set if the process crashes in this
-// call. mu is held.
+// recordCall counts a call and returns its injected error, if any. last is set if the process crashes
+// in this call. mu is held.
 func (m *memFS) recordCall(op, path string) (last bool, err error) {
 	m.callsByOp[op]++
 	if m.crashed {

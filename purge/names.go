@@ -198,7 +198,7 @@ func cutAuthority(text string) (hostPort, rest string) {
 // ErrInvalid is wrapped by the errors for an invalid Request. Nothing was purged.
 var ErrInvalid = errors.New("purge: invalid request")
 
-// purges validates r and returns the purges for the cache to apply.
+// validatedPurges validates r and returns the purges for the cache to apply.
 func (r *Request) validatedPurges() ([]purged.Purge, error) {
 	switch {
 	case len(r.Actor) > actorBytesMax || !isPlainText(r.Actor):

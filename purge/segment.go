@@ -81,8 +81,8 @@ func parseSegmentName(name string) (uint64, bool) {
 	return sequence, ok && err == nil && segmentName(sequence) == name
 }
 
-// frameSum returns a frame's checksum. It covers the log's incarnation and the offset as well as the
-// payload, so that neither blocks of an old file nor user-supplied targets can pass for a frame.
+// frameChecksum returns a frame's checksum. It covers the log's incarnation and the offset as well as
+// the payload, so that neither blocks of an old file nor user-supplied targets can pass for a frame.
 func frameChecksum(log Incarnation, offset int64, payload []byte) uint32 {
 	var at [8]byte
 	binary.LittleEndian.PutUint64(at[:], uint64(offset))

@@ -54,7 +54,7 @@ func (s *sim) startNodes(which ...int) {
 	}
 }
 
-// state returns the state of p on s.nodes[of], as reported by s.nodes[by].
+// reportedState returns the state of p on s.nodes[of], as reported by s.nodes[by].
 func (s *sim) reportedState(by, of int, p *simPurge) State {
 	for _, state := range s.nodes[by].machine.peerStates(p.source, p.wallTime) {
 		if state.name == s.nodes[of].name {

@@ -190,7 +190,7 @@ func runScenarioWith(t testing.TB, seed uint64, mode barrierMode, images bool) *
 	return s
 }
 
-// divergence describes why the nodes have not converged, or returns "".
+// describeDivergence describes why the nodes have not converged, or returns "".
 func (s *sim) describeDivergence() string {
 	highest, listed, evicted := map[Incarnation]uint64{}, map[Incarnation]uint64{}, map[Incarnation]uint64{}
 	for _, n := range s.nodes {

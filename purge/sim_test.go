@@ -403,8 +403,8 @@ func (s *sim) commit(n *simNode) {
 	}
 }
 
-// stream delivers messages in order. A lost segment is retransmitted after a delay, and holds up later
-// messages.
+// sendOnStream delivers messages in order. A lost segment is retransmitted after a delay, and holds up
+// later messages.
 func (s *sim) sendOnStream(from, to *simNode, msg []byte) {
 	w := linkKey(from, to)
 	if !from.reachable[to.name] || s.rng.Float64() < s.dropRate {

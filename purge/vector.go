@@ -107,7 +107,7 @@ func (s *sourceIndex) drop(number, localNumber uint64) {
 	}
 }
 
-// floor returns the lowest number after which all entries up to upTo are present.
+// contiguousAfter returns the lowest number after which all entries up to upTo are present.
 func (s *sourceIndex) contiguousAfter(upTo uint64) uint64 {
 	at, found := s.search(upTo)
 	if !found {
