@@ -27,7 +27,7 @@ type gossiper struct {
 	queue      memberlist.TransmitLimitedQueue
 	inbox      chan []byte
 	aliveCount atomic.Int64 // live members, including this node
-	// conflicts passes name conflicts to maintain, which handles them outside memberlist's locks.
+	// conflicts passes name conflicts to runMaintenance, which handles them outside memberlist's locks.
 	conflicts chan nameConflict
 }
 

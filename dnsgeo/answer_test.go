@@ -11,7 +11,7 @@ import (
 )
 
 // newTestResponder returns a responder for cfg and nodes. A test may modify *nodes and then call
-// refresh.
+// refreshFleet.
 func newTestResponder(t *testing.T, cfg Config, nodes *[]Node) *Responder {
 	t.Helper()
 	cfg.Validate(func(path, problem string) { t.Errorf("%s %s", path, problem) })

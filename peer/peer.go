@@ -21,7 +21,7 @@ import (
 const (
 	fetchesMax         = 1024                   // concurrent requests to one node
 	inboundRequestsMax = 4096                   // concurrent requests from all other nodes
-	refreshInterval    = 100 * time.Millisecond // how often the view is rebuilt
+	refreshInterval    = 100 * time.Millisecond // how often the member snapshot is rebuilt
 )
 
 // Config holds the reloadable settings. The site and cluster.share come from the cluster.

@@ -233,7 +233,7 @@ func (d *decoder) decodePurgeRun(e *Entry) {
 }
 
 // decoder reads size-limited fields. If the input is truncated or a value exceeds its limit, it sets
-// bad, and all later reads return zero.
+// failed, and all later reads return zero.
 type decoder struct {
 	rest   []byte
 	failed bool

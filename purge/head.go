@@ -46,7 +46,7 @@ type head struct {
 	// checkpoints holds the positions of at most activeLogsMax logs. The segments may contain later
 	// entries.
 	checkpoints []checkpoint
-	// archive has the checkpoints that do not fit; see archive.go.
+	// archivedCheckpoints has the checkpoints that do not fit in the slot; see archive.go.
 	archivedCheckpoints []checkpoint
 	// sweptOrder is the order that the sweep has passed. It outlives the segments that recorded it. It
 	// is 0 before the first sweep, or if an earlier release wrote the slot.

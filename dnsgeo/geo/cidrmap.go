@@ -25,7 +25,8 @@ type cidrMap struct {
 // u128 is an IPv6 address as a number.
 type u128 struct{ hi, lo uint64 }
 
-// ranges divides the address space into ranges: values[i] applies from starts[i] up to starts[i+1].
+// ranges divides the address space into ranges: locationIndexes[i] applies from starts[i] up to
+// starts[i+1].
 type ranges[N any] struct {
 	starts          []N
 	locationIndexes []uint32

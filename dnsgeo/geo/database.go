@@ -122,7 +122,7 @@ func (d *database) mergeFirstRecords() (merged Location) {
 	return merged
 }
 
-// detectLayout sets d.flat from the first record that has location data in either layout.
+// detectLayout sets d.hasFlatLayout from the first record that has location data in either layout.
 func (d *database) detectLayout() error {
 	scanned := 0
 	var fields []string
