@@ -47,7 +47,7 @@ func (m memoryUse) plannedMaxBytes() int64 {
 	return m.limit - m.limit/16 - min(programBytes, m.limit/8)
 }
 
-// heapLimit returns the Go runtime's soft memory limit. If the ceiling allows, it is well above
+// heapLimit returns the Go runtime's soft memory limit. If plannedMaxBytes allows, it is well above
 // m.uncollectableBytes, because a lower limit frees nothing and keeps the collector running.
 func (m memoryUse) heapLimit() int64 {
 	s := m.store

@@ -24,7 +24,7 @@ const (
 // sampler randomly picks about budget requests per second.
 type sampler struct {
 	samplesPerSecond  uint32
-	sampleRateShift   atomic.Uint32 // one request in 1<<shift is picked
+	sampleRateShift   atomic.Uint32 // one request in 1<<sampleRateShift is picked
 	sampleCount       atomic.Uint32 // requests picked this second
 	estimatedRequests atomic.Uint32 // estimate of this second's requests
 }

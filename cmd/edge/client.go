@@ -135,9 +135,9 @@ type nodeRequest struct {
 	body           []byte // JSON; nil for none
 	idempotencyKey string // optional
 	timeout        time.Duration
-	// stream opens a body of unknown length, which is sent instead of body.
+	// openBody opens a body of unknown length, which is sent instead of body.
 	openBody func() io.ReadCloser
-	// read, if set, consumes the body of a 200 response. Calling alive restarts the timeout.
+	// readResponse, if set, consumes the body of a 200 response. Calling alive restarts the timeout.
 	readResponse func(body io.Reader, alive func()) error
 }
 

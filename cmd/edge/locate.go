@@ -64,7 +64,7 @@ func (c *locateCmd) run(stdout io.Writer) error {
 		if err := json.Unmarshal(raw, &w); err != nil {
 			return fmt.Errorf("locate: %w", err)
 		}
-		if c.Config == "" { // otherwise fromFile has printed the warnings
+		if c.Config == "" { // otherwise locateFromFile has printed the warnings
 			printDNSWarnings(w.Warnings)
 		}
 		printPoPsByCountry(stdout, &w)
