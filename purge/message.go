@@ -59,13 +59,12 @@ type positionMessage struct {
 
 // logPosition is the sender's position in one log. The sender has applied all entries up to number, and
 // can supply those after trimmedUpTo. If it is fenced, it stays fenced until it reaches catchUpTarget.
-// age is how long it has been at number.
 type logPosition struct {
 	log                                Incarnation
 	number, trimmedUpTo, catchUpTarget uint64
-	positionAgeMillis                  uint64 // milliseconds
-	// lastPurgeAge is how long ago the log's last purge was made. Only kindComparison carries it;
-	// otherwise it equals age.
+	positionAgeMillis                  uint64 // how long the sender has been at number
+	// lastPurgeAge is how long ago the log's last purge was made, in milliseconds. Only kindComparison
+	// carries it; otherwise it equals positionAgeMillis.
 	lastPurgeAge uint64
 }
 
