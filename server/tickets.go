@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// ticketRotation is how long a key encrypts new tickets. ticketKeys is the number of keys kept, so
-	// a key still decrypts tickets for two more rotations.
+	// ticketRotation is how long a key encrypts new tickets. maxTicketKeys is the number of keys kept,
+	// so a key still decrypts tickets for two more rotations.
 	ticketRotation = 12 * time.Hour
 	maxTicketKeys  = 3
 )
