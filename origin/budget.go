@@ -46,7 +46,7 @@ func (b *budget) countRequest(now time.Time) {
 	b.currentBucket(now).requests++
 }
 
-// take spends one retry or hedged request, and reports whether the budget allowed it.
+// trySpend spends one retry or hedged request, and reports whether the budget allowed it.
 func (b *budget) trySpend(now time.Time) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()

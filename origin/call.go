@@ -42,7 +42,7 @@ type call struct {
 	attempts            int
 	retriedAfterTimeout bool      // already retried after a timeout
 	avoidBuf            [4]string // backing array for hint.Avoid
-	firstAttempt        attempt   // the first attempt; lease and h1 are its memory
+	firstAttempt        attempt   // uses the lease and h1Storage fields as its memory
 	lease               pool.Lease
 	h1Storage           h1Transaction
 	scratch             *any // from Forward's caller; may be nil

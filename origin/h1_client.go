@@ -88,7 +88,7 @@ type h1Transaction struct {
 	fields            []Field // the response headers
 	buf               *h1Buffer
 	in                []byte // buf.in, or a larger buffer for a long header
-	readPos, writePos int    // in[r:w] is read but not yet consumed
+	readPos, writePos int    // in[readPos:writePos] is read but not yet consumed
 	head              wire.Response
 	upload            *h1Upload // nil if out holds the whole request
 	stopAfterFunc     func() bool

@@ -163,7 +163,7 @@ func (p *h2Pool) ensureSpareConnLocked() {
 	}()
 }
 
-// add dials a connection, and reserves a stream on it unless it is a spare.
+// dialAndAdd dials a connection, and reserves a stream on it unless it is a spare.
 func (p *h2Pool) dialAndAdd(ctx context.Context, spare bool) (*h2Conn, error) {
 	cc, err := p.dial(ctx)
 	var c *h2Conn

@@ -20,7 +20,8 @@ func (c *call) mayHedge() bool {
 		(c.Method == http.MethodGet || c.Method == http.MethodHead) && !resend.Forbidden(c.Context())
 }
 
-// hedged makes the first attempt and, if that is slow, a concurrent second one. It returns the better one.
+// attemptWithHedging makes the first attempt and, if that is slow, a concurrent second one. It returns
+// the better one.
 func (c *call) attemptWithHedging() *attempt {
 	first := c.pickEndpoint(c.hint)
 	if first.err != nil {

@@ -11,7 +11,7 @@ import (
 	"edgecdn/route"
 )
 
-// openDirectory sets up.files to the configured directory.
+// openDirectory sets up.directory to the configured directory.
 func (up *upstream) openDirectory() (err error) {
 	cfg := &up.cfg
 	up.directory, err = files.NewDirectory(files.Config{

@@ -26,13 +26,13 @@ type message struct {
 	fields []Field
 	// trustIdempotencyKey means that an Idempotency-Key header makes the request idempotent.
 	trustIdempotencyKey bool
-	// grpc marks a native gRPC call, and acceptsEvents a request that may get an event stream.
+	// isGRPC marks a native gRPC call, and acceptsEvents a request that may get an event stream.
 	isGRPC, acceptsEvents bool
-	// cookie is nil unless affinity.cookie is configured.
+	// affinityCookie is nil unless affinity.cookie is configured.
 	affinityCookie *affinityCookie
 	// on1xx receives 1xx responses. It may be nil.
 	on1xx func(status int, fields []Field)
-	// h1 is memory for an HTTP/1.1 transaction, or nil.
+	// h1Storage is memory for an HTTP/1.1 transaction, or nil.
 	h1Storage *h1Transaction
 }
 

@@ -30,7 +30,7 @@ type replayBody struct {
 	mu             sync.Mutex // held while the source is read
 	buf            []byte
 	bytesRead      int64 // bytes read from the source
-	overflowed     bool  // the body exceeded max, and buf was dropped
+	overflowed     bool  // the body exceeded replayBytesMax, and buf was dropped
 	started        bool  // Read has been called on a reader
 	readAheadTotal *atomic.Int64
 	readAheadBytes atomic.Int64 // this body's share of readAheadTotal

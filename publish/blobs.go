@@ -174,7 +174,7 @@ func (b *blobs) dropIf(h Hash, condition func(*blob) bool) bool {
 	return true
 }
 
-// erase removes the files of dropped blobs. That can be slow, so no lock is held.
+// deleteDroppedFiles removes the files of dropped blobs. That can be slow, so no lock is held.
 func (b *blobs) deleteDroppedFiles(dropped ...Hash) {
 	for _, h := range dropped {
 		b.remove(b.path(h) + droppedSuffix)

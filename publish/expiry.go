@@ -25,7 +25,7 @@ const (
 type previewUsage struct {
 	users, publishers int
 	// A publish takes several requests. Its files are kept until uploadEnd, or until the head differs
-	// from uploadBase.
+	// from headAtUploadStart.
 	headAtUploadStart Head
 	uploadEnd         time.Time
 }

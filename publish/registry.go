@@ -76,7 +76,7 @@ type Sites struct {
 	client   *cluster.Client
 	server   *cluster.Server // nil for a single node
 	wakeUp   chan struct{}
-	// joined is closed once the node has fetched its peers' heads, or has given up.
+	// joinDone is closed once the node has fetched its peers' heads, or has given up.
 	joinDone chan struct{}
 	// wasReady is set once NotReady has returned "". startupDone is set once it will always return "".
 	wasReady, startupDone atomic.Bool

@@ -41,7 +41,7 @@ type Site struct {
 	hasPendingHeads  atomic.Bool   // pendingHeads is not empty; written while holding mu
 	stateDamaged     atomic.Bool   // the saved state is unreadable, and there is no current one
 	copyInProgress   atomic.Bool   // a peer may have files that readiness waits for
-	missingFileCount atomic.Int64  // number of current's files that are not on disk
+	missingFileCount atomic.Int64  // number of currentState's files that are not on disk
 	loadLock         chan struct{} // a lock, held while pending heads are loaded
 	parseLock        chan struct{} // a lock, held while rule files are read
 

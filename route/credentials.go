@@ -56,7 +56,7 @@ type ownCredentials struct {
 	public bool
 }
 
-// override returns inherited with each check replaced by own's, if set. If own is public, nothing is
+// applyOver returns inherited with each check replaced by own's, if set. If own is public, nothing is
 // inherited.
 func (own *ownCredentials) applyOver(inherited Credentials) Credentials {
 	if own.public {

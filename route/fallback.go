@@ -55,8 +55,8 @@ const fallbacksMax = 8
 // HasOrigins reports whether f itself names an origin.
 func (f Fallback) HasOrigins() bool { return f.Origin != "" || len(f.Origins) > 0 }
 
-// resolved returns f with its shorthands expanded. It must run before merging, so that a host's outage
-// page does not become a route's 404 page.
+// withShorthandsExpanded returns f with its shorthands expanded. It must run before merging, so that a
+// host's outage page does not become a route's 404 page.
 func (f Fallback) withShorthandsExpanded() Fallback {
 	if f.Resolved != nil {
 		return f

@@ -243,7 +243,8 @@ type checkScope struct {
 	skipRewritingRoutes bool
 	// anyMethod ignores method lists. ignoreBlockingRules ignores rules that respond with an error.
 	anyMethod, ignoreBlockingRules bool
-	// strict disables deliberate exceptions, for a path that does not come from the configuration.
+	// ignoreExceptions disables deliberate exceptions, for a path that does not come from the
+	// configuration.
 	ignoreExceptions bool
 	// anyClient checks all clients of the requested path instead of this one.
 	anyClient bool

@@ -39,13 +39,13 @@ type copier struct {
 	rawDst, rawSrc syscall.RawConn // nil for TLS
 	useSplice      bool
 
-	// The result of a read: n bytes in either buffer or pipe, and an error.
+	// The result of a read: bytesRead bytes in either buffer or pipe, and an error.
 	buffer    *[bufferBytes]byte
 	pipe      *pipe
 	bytesRead int
 	err       error
 
-	written int // how many of the n bytes have been written
+	written int // how much of bytesRead has been written
 }
 
 func newCopier(n *session, to direction, dst, src net.Conn) *copier {

@@ -32,7 +32,7 @@ type stream struct {
 	lastWarning   atomic.Int64                  // when warn last logged, in Unix seconds
 	lastRefusedAt [refusedRate + 1]atomic.Int64 // when each limit last refused a session, in Unix seconds
 
-	sessionBucket, replyBucket uint64 // IDs of the rate limits in Proxy.rates
+	sessionBucket, replyBucket uint64 // IDs of the rate limits in Proxy.rateBuckets
 
 	mu                sync.Mutex
 	openSessions      int // sessions, including those being set up

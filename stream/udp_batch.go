@@ -94,7 +94,7 @@ func (m *message) parseControl(control []byte) {
 	}
 }
 
-// sourceControl returns the control message that makes m.local the source address of replies.
+// sourceControl returns the control message that makes m.localAddr the source address of replies.
 func (m *message) sourceControl() []byte {
 	switch {
 	case m.localAddr.Is4():
@@ -108,7 +108,7 @@ func (m *message) sourceControl() []byte {
 // datagram is a datagram queued for sending.
 type datagram struct {
 	session              *udpSession
-	proxyHeader, payload []byte // header is the PROXY header, or nil
+	proxyHeader, payload []byte // proxyHeader may be nil
 }
 
 func (d *datagram) size() int { return len(d.proxyHeader) + len(d.payload) }

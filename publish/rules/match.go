@@ -70,7 +70,7 @@ func parseSource(text string) (s source, err error) {
 	return s, nil
 }
 
-// bytes estimates the memory that s refers to.
+// memoryBytes estimates the memory that s refers to.
 func (s *source) memoryBytes() int {
 	n := len(s.host) + len(s.exactPath)
 	if s.pattern != nil {

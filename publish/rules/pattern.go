@@ -51,7 +51,7 @@ func compilePattern(text string, wildcards [][]int) *pattern {
 	return p
 }
 
-// index returns the index of the first wildcard with the given name, or -1.
+// wildcardIndex returns the index of the first wildcard with the given name, or -1.
 func (p *pattern) wildcardIndex(name string) int {
 	return slices.IndexFunc(p.parts, func(w part) bool { return w.name == name })
 }

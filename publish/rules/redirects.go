@@ -17,7 +17,7 @@ import (
 )
 
 type redirect struct {
-	// The parts of the target. server is "" or a scheme and host, and never has placeholders.
+	// The parts of the target. schemeAndHost may be "", and never has placeholders.
 	schemeAndHost, path, query, fragment string
 	status                               int
 	force                                bool
