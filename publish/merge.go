@@ -99,6 +99,10 @@ func confirmedForgottenFiles(tombstones []tombstone) fileSet {
 
 // livePriority returns the priority of side's live version for becoming live in v. The greater rank
 // wins.
+//
+// A partial site results from publishing single paths on a node that had no state. If it shares no
+// change with the other side, it ranks below a complete site, and below a partial site that began
+// earlier.
 func (v *snapshot) livePriority(side, other *snapshot, forgotten fileSet) (rank []int64) {
 	if !v.hasVersion(side.liveID()) {
 		return nil
@@ -108,7 +112,7 @@ func (v *snapshot) livePriority(side, other *snapshot, forgotten fileSet) (rank 
 		slices.ContainsFunc(side.live().Files, forgotten.has),
 		other.History.includes(active.Change), // the other side has replaced it
 		side.History.Partial && !slices.ContainsFunc(side.History.Changes, other.History.includes) &&
-			(!other.History.Partial || side.History.Changes[0] > other.History.Changes[0]), // a path published on an empty node
+			(!other.History.Partial || side.History.Changes[0] > other.History.Changes[0]), // side is an unrelated partial site; see above
 		active.Minority,
 	} {
 		if rank = append(rank, 1); drawback {

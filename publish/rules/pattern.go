@@ -62,8 +62,8 @@ func (p *pattern) fillsSegment(i int) bool {
 	return w.kind == segment && (strings.HasPrefix(w.literal, "/") || w.literal == "" && i+1 < len(p.parts) && p.parts[i+1].kind == trailingSplat)
 }
 
-// bytesPerStep is the number of literal bytes that take about as long to compare as trying one end
-// position of a wildcard.
+// bytesPerStep converts the length of a literal into steps for matchCost. One step is the cost of
+// trying one end position for a wildcard; comparing this many bytes costs about the same.
 const bytesPerStep = 16
 
 // matchCost returns the worst-case matching cost per path byte. The cost starts at the first wildcard

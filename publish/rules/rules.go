@@ -25,8 +25,8 @@ const (
 	patternsMax      = 2000
 	urlBytesMax      = 2048
 	placeholdersMax  = 16
-	headerBytesMax   = 32 << 10 // total of all patterns plus one exact path
-	reportedLinesMax = 100      // for both files together
+	headerBytesMax   = 32 << 10 // headers of all pattern blocks plus those of any one exact path
+	reportedLinesMax = 100      // unsupported lines listed in a Report, from both files combined
 )
 
 // Set holds the rules of one version. The zero value is empty. After parsing it is safe for concurrent
