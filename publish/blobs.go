@@ -158,7 +158,7 @@ func (b *blobs) unpinAll() {
 }
 
 // dropIf removes a blob from the index and renames its file, if condition is true. The caller must then
-// erase it.
+// call deleteDroppedFiles.
 func (b *blobs) dropIf(h Hash, condition func(*blob) bool) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
