@@ -271,7 +271,7 @@ func TestRemovedResponseIsNotCompressed(t *testing.T) {
 	})
 }
 
-// hookStore runs the before hook once, just before the first compressed copy is created.
+// hookStore calls beforeCreate once, just before the first compressed copy is created.
 type hookStore struct {
 	Store
 	once         *sync.Once

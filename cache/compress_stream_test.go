@@ -198,7 +198,7 @@ func TestStalledReaders(t *testing.T) {
 		if w := b.get("/buffered", "zstd"); w.sentHeader.Get("Content-Encoding") != "zstd" || decodedBody(w) != string(large) {
 			t.Error("without room for an encoder:", w.sentHeader)
 		}
-		for b.cache.proxy.OpenCompressionStream(0, "", int64(len(small))) != nil { // uses up the buffers, with one refusal
+		for b.cache.proxy.OpenCompressionStream(0, "", int64(len(small))) != nil { // exhausts the buffer budget; the last call adds 1 to StreamsRefused
 		}
 		hit, inline := b.cache.Lookup(b.request("GET", "/small", acceptEncoding("zstd")))
 		if inline {

@@ -40,7 +40,7 @@ type decision struct {
 	uncacheableReason string                 // why a recent response for the key was not stored
 }
 
-// classify chooses the first step, from the request alone.
+// firstStep chooses the first step, from the request alone.
 func (x *exchange) firstStep() decision {
 	r := x.r
 	switch serve, why := x.cache.proxy.Handler(r); {

@@ -89,7 +89,7 @@ func (f *fill) fetchOrigin(ctx context.Context, part *slice, conditions []messag
 	return resp, err
 }
 
-// decide sets the fill's verdict from the response header and handles the body.
+// decideVerdict sets the fill's verdict from the response header and handles the body.
 func (f *fill) decideVerdict(resp *proxy.Response) error {
 	c, rt := f.cache, f.request.Route
 	f.fwdStatus = resp.Code
@@ -159,7 +159,7 @@ func (f *fill) decideVerdict(resp *proxy.Response) error {
 	return nil
 }
 
-// fail ends a fill that got no response, serving a stale one if allowed (RFC 5861 4).
+// serveStaleOrFail ends a fill that got no response, serving a stale one if allowed (RFC 5861 4).
 func (f *fill) serveStaleOrFail(err error) {
 	if p := f.responseToRevalidate(); p != nil && p.UsableOnError(time.Now().UnixNano()) {
 		f.serveStale()
@@ -396,8 +396,8 @@ func (f *fill) commit(meta store.Meta, trailers []message.Field) {
 // fetchFailed reports whether a fetch got no response or a 5xx.
 func fetchFailed(resp *proxy.Response, err error) bool { return err != nil || resp.StatusCode >= 500 }
 
-// fallBack tries the route's fallbacks, and reports whether one responded. Only the leader gets that
-// response.
+// tryFallbacks tries the route's fallbacks, and reports whether one responded. Only the leader gets
+// that response.
 func (f *fill) tryFallbacks(resp *proxy.Response, err error) bool {
 	if p := f.responseToRevalidate(); p != nil && p.UsableOnError(time.Now().UnixNano()) && (err != nil || message.IsServerError(resp.Code)) {
 		return false // a stale response takes priority
@@ -411,7 +411,7 @@ func (f *fill) tryFallbacks(resp *proxy.Response, err error) bool {
 	return true
 }
 
-// failWith fails the waiting clients. Later requests start a new fill.
+// failClients fails the waiting clients. Later requests start a new fill.
 func (f *fill) failClients(err error) {
 	f.cache.unregister(f)
 	f.lookup.close()

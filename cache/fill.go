@@ -3,10 +3,10 @@ package cache
 // fill.go implements a fill: one fetch for the store, shared by several clients. The client that
 // started it is the leader.
 //
-// A fill is registered under its key, closes ready when the header has a verdict, and then grows until
-// the body is complete or truncated. The fill's goroutine writes the body. Clients read at their own
-// pace, from the store's Writer and later from the committed object. The fill outlives its leader and
-// does not wait for slow clients, except in overflow: if the store accepts no more bytes, the fill
+// A fill is registered under its key, closes verdictReady when the header has a verdict, and then grows
+// until the body is complete or truncated. The fill's goroutine writes the body. Clients read at their
+// own pace, from the store's Writer and later from the committed object. The fill outlives its leader
+// and does not wait for slow clients, except in overflow: if the store accepts no more bytes, the fill
 // buffers up to overflowBufMax bytes.
 //
 // Lock order: Cache.mu, then fill.mu. Neither is held during network I/O.
@@ -63,7 +63,7 @@ type informationalResponse struct {
 type fill struct {
 	cache          *Cache
 	request        *message.Request // a copy that outlives the client's
-	lookup         lookupResult     // the lookup that caused the fill; the fill owns found.stored
+	lookup         lookupResult     // the lookup that caused the fill; the fill owns lookup.stored
 	joinKey        string           // the key that requests join by; "" if the fill is not shared
 	variantKey     string           // the secondary key and its marker, if the response has Vary
 	varyMarker     *policy.Response
@@ -71,7 +71,7 @@ type fill struct {
 	registeredKeys []string // the fill's keys in Cache.fills; guarded by Cache.mu
 	ctx            context.Context
 	cancel         context.CancelFunc
-	order          uint64     // latest purge when the fetch began; changes only before ready, under Cache.mu
+	order          uint64     // latest purge when the fetch began; changes only before the verdict, under Cache.mu
 	purgeNames     store.Meta // the purge names known from the request
 	// superseded is set if a purge has made the fill obsolete. The fill must then not overwrite a newer
 	// fill's response.
@@ -120,10 +120,10 @@ type fill struct {
 type follower struct {
 	fill  *fill
 	off   int64 // written under fill.mu
-	index int   // index in fill.readers; -1 after leave
+	index int   // index in fill.readers; -1 after detach
 }
 
-// signal wakes the fill's waiters. The caller holds mu.
+// wakeWaiters wakes the fill's waiters. The caller holds mu.
 func (f *fill) wakeWaiters() { f.stateChanged.wake() }
 
 // awaitVerdict waits for the verdict. Only the leader gets 1xx responses, because they arrive before it
@@ -159,7 +159,7 @@ func (f *fill) addInformational(status int, fields []message.Field) {
 	}
 }
 
-// addFollower adds a reader, which must call leave. It may be called before ready, to register a
+// addFollower adds a reader, which must call detach. It may be called before the verdict, to register a
 // waiting client.
 func (f *fill) addFollower() *follower {
 	r := &follower{fill: f}
@@ -169,7 +169,7 @@ func (f *fill) addFollower() *follower {
 	return r
 }
 
-// leave removes a reader. The last one releases the body.
+// detach removes a reader. The last one releases the body.
 func (r *follower) detach() {
 	f := r.fill
 	f.mu.Lock()
@@ -202,8 +202,7 @@ func (f *fill) cancelIfUnread() {
 	}
 }
 
-// worthFinishing reports whether to keep fetching without readers, for future requests. The caller holds
-// mu.
+// shouldFinishWithoutReaders reports whether to keep fetching for future requests. The caller holds mu.
 func (f *fill) shouldFinishWithoutReaders() bool {
 	if f.length >= 0 {
 		return f.length-f.bytesWritten <= bytesWithoutReadersMax
@@ -307,7 +306,7 @@ func (f *fill) readAt(p []byte, off int64) (int, error) {
 	return n, err
 }
 
-// add appends bytes to the body. After an error the fetch should stop.
+// appendBody appends bytes to the body. After an error the fetch should stop.
 func (f *fill) appendBody(p []byte) error {
 	if limit := f.request.Route.MaxBytes; !f.inOverflow && f.length < 0 && limit > 0 && f.bytesWritten+int64(len(p)) > limit {
 		f.cache.markHitForMiss(f.joinKey, hitForMissTime, "too-large")

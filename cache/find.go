@@ -33,7 +33,7 @@ func (f *lookupResult) close() {
 	}
 }
 
-// take returns a copy that owns the stored response.
+// transferOwnership returns a copy that owns the stored response.
 func (f *lookupResult) transferOwnership() lookupResult {
 	taken := *f
 	f.stored = nil

@@ -22,7 +22,7 @@ import (
 
 const postResult = `{"data":{"a":{"__typename":"Post"}}}`
 
-// graphQLFixture is a fixture whose origin responds with result after a second.
+// graphQLFixture is a fixture whose origin responds with responseBody after a second.
 type graphQLFixture struct {
 	*fixture
 	responseBody    string

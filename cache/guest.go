@@ -54,7 +54,8 @@ func responseFingerprint(resp *proxy.Response) uint64 {
 	return xxh3.HashStringSeed(text, uint64(size)) | 1
 }
 
-// looksStatic reports whether resp could be stored with a guessed TTL if r, a GET, had no cookies.
+// isLikelyStaticFile reports whether resp could be stored with a guessed TTL if r, a GET, had no
+// cookies.
 func isLikelyStaticFile(r *message.Request, resp *proxy.Response) bool {
 	if resp.Anonymous || resp.Code != http.StatusOK && resp.Code != http.StatusPartialContent ||
 		r.HasBody || r.Route.GraphQL || !cachekey.IsKeyable(r) {
@@ -68,8 +69,8 @@ func isLikelyStaticFile(r *message.Request, resp *proxy.Response) bool {
 	return why == policy.DetailCookie && responseFingerprint(resp) != 0
 }
 
-// recordStaticFile records an origin response for which looksStatic is true. It starts a guest fetch if
-// the URL has already returned a response with the same fingerprint.
+// recordStaticFile records an origin response for which isLikelyStaticFile is true. It starts a guest
+// fetch if the URL has already returned a response with the same fingerprint.
 func (c *Cache) recordStaticFile(r *message.Request, resp *proxy.Response) {
 	fingerprint := responseFingerprint(resp)
 	if _, seen := c.recordGuestEntry(c.purges.NameHashes(r).URL^fingerprint, 0); !seen {

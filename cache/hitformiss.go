@@ -17,9 +17,9 @@ const (
 	hitForMissErrorTime = time.Second
 )
 
-// hitForMiss remembers keys whose last response was uncacheable, so that their requests do not wait for
-// each other. A collision in its fixed table costs only a wait. The zero value is ready to use; Cache.mu
-// guards it.
+// hitForMissTable remembers keys whose last response was uncacheable, so that their requests do not
+// wait for each other. A collision in its fixed table costs only a wait. The zero value is ready to
+// use; Cache.mu guards it.
 type hitForMissTable struct {
 	slots []hitForMissMark
 }

@@ -120,7 +120,8 @@ func (f *fill) responseToRevalidate() *policy.Response {
 	return p
 }
 
-// restart discards the purged stored response, and continues as a new fetch at the current order.
+// restartAfterPurge discards the purged stored response, and continues as a new fetch at the current
+// order.
 func (f *fill) restartAfterPurge() {
 	f.lookup.close()
 	f.cache.mu.Lock()

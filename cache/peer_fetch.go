@@ -196,7 +196,7 @@ func mayWaitFor(r *message.Request, f *fill) bool {
 	return f == nil || f.peer.hop.Node == "" || f.peer.hop.Level > r.PeerLevel
 }
 
-// forward fetches the body or a part of it, with the cache's own conditions if any, from the
+// fetchUpstream fetches the body or a part of it, with the cache's own conditions if any, from the
 // fill's hop or from the origin.
 func (f *fill) fetchUpstream(ctx context.Context, part *slice, validators []message.Field) (resp *proxy.Response, err error) {
 	f.peer.responded.Store(false)

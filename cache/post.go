@@ -84,7 +84,7 @@ func (k *storingBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// end commits the body if it is complete and has not been purged.
+// commitIfComplete commits the body if it is complete and has not been purged.
 func (k *storingBody) commitIfComplete() {
 	defer k.writer.Abort()
 	c := k.cache

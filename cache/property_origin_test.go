@@ -179,7 +179,7 @@ func (o *randomOrigin) respond(r *http.Request) (*http.Response, error) {
 	return o.withSlowBody(rng, reply(200, h, body, r)), nil
 }
 
-// header chooses and records a response's caching headers.
+// chooseCachingHeaders chooses and records a response's caching headers.
 func (o *randomOrigin) chooseCachingHeaders(rng *rand.Rand, r *http.Request, request, begun int) http.Header {
 	given := cachingRules[rng.IntN(len(cachingRules))]
 	o.mu.Lock()

@@ -27,8 +27,8 @@ type purgeEntry struct {
 	purges []purged.Purge
 }
 
-// replay mimics a node's startup: it claims the store, calls cache to create the cache, and replays the
-// log.
+// startAndReplayPurges mimics a node's startup: it claims the store, calls cache to create the cache,
+// and replays the log.
 func (b *fixture) startAndReplayPurges(tiered *store.Tiered, cache func()) {
 	b.t.Helper()
 	b.purgeLog.boot++

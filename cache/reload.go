@@ -15,8 +15,9 @@ func (c *Cache) mayReload(key string) bool {
 	return c.fills[key] != nil || c.recentReloads.reason(lo, time.Now()) == ""
 }
 
-// reload resolves a stepReload into a fetch or a hit. Only the first request in each reloadInterval may
-// go to the origin. Others join its fill if they can, and otherwise get the stored response.
+// resolveReload resolves a stepReload into a fetch or a hit. Only the first request in each
+// reloadInterval may go to the origin. Others join its fill if they can, and otherwise get the stored
+// response.
 func (x *exchange) resolveReload(key string, d decision) decision {
 	c := x.cache
 	lo, now := c.store.Hasher().Key(key).Hash.Lo, time.Now()

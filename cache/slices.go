@@ -86,7 +86,7 @@ func sliceKey(key string, manifest *policy.Response, number int64) string {
 	return key + "\nslice" + salt + ":" + strconv.FormatInt(number, 10)
 }
 
-// sliceable reports whether a body can be fetched in ranges.
+// canFetchInRanges reports whether a body can be fetched in ranges.
 func canFetchInRanges(resp *proxy.Response) bool {
 	ranges, _ := message.Get(resp.Fields, "accept-ranges")
 	return resp.Code == http.StatusOK && strings.EqualFold(ranges, "bytes") && policy.VersionOf(resp.Fields).Known() && len(resp.Trailer) == 0
@@ -243,7 +243,7 @@ type sliceSender struct {
 	stored           *store.Stored // the current slice, if it is stored
 	prefetchFollower *follower     // the following slice, if it was prefetched; the store may not keep it
 	currentSlice     int64
-	position         *readerPosition // a copy of number for other goroutines
+	position         *readerPosition // a copy of currentSlice for other goroutines
 	rangeEnd         int64           // end of the range being sent
 	hadMissingSlice  bool            // a slice was missing
 	noFetch          bool            // no-store or only-if-cached
@@ -350,7 +350,8 @@ func (in *sliceSender) close() {
 	}
 }
 
-// join joins or starts the fill of a slice. A new request includes the missing slices up to offset end.
+// joinSliceFill joins or starts the fill of a slice. A new request includes the missing slices up to
+// offset end.
 func (in *sliceSender) joinSliceFill(number, end int64) (*fill, *follower, role) {
 	fd := lookupResult{primaryKey: in.lookup.primaryKey, key: in.lookup.key, order: in.lookup.order}
 	part := &slice{number: number, manifest: in.manifest, clientEnd: end}

@@ -98,7 +98,7 @@ type fixture struct {
 	close     func()
 	purgeLog  purgeLog
 	keyRules  route.KeyRules // the active key rules
-	// wrap decorates the store.
+	// storeWrappers decorate the store.
 	storeWrappers []func(Store) Store
 }
 
@@ -123,7 +123,7 @@ func newFixtureWithDisk(t *testing.T, host route.Host, disk store.DiskConfig, wr
 	return b
 }
 
-// apply activates rules, as a reload does.
+// applyHostConfig activates the host's rules, as a reload does.
 func (b *fixture) applyHostConfig(host route.Host) error {
 	host.Names, host.Origin = append(host.Names, "*"), "o"
 	hosts := []route.Host{host}

@@ -44,7 +44,7 @@ const (
 	Streaming             // little memory and CPU, since many encoders run concurrently
 )
 
-// encoders pools the idle encoders of each mode and coding.
+// encoderPools holds the idle encoders of each mode and coding.
 var encoderPools = [Streaming + 1][len(route.Codings)]sync.Pool{}
 
 // Encoder compresses one body.

@@ -63,7 +63,7 @@ func TestCodingWeights(t *testing.T) {
 	}
 }
 
-// ranking lists the acceptable codings that are not ranked below identity, best first.
+// rankedCodings lists the acceptable codings that are not ranked below identity, best first.
 func rankedCodings(w Weights) (list string) {
 	for left := Set(7); ; {
 		i := w.Best(left)

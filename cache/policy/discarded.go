@@ -59,7 +59,8 @@ func (d *DiscardedResponses) Add(status int, fields []message.Field, static bool
 	}
 }
 
-// reusable reports whether a response could be stored and sent to other requests without revalidation.
+// isReusable reports whether a response could be stored and sent to other requests without
+// revalidation.
 func (d *DiscardedResponses) isReusable(status int, fields []message.Field, now time.Time) bool {
 	p := d.receive(status, fields, now)
 	p.Anonymous = !cachekey.SendsUnkeyedCookies(d.request)
@@ -114,7 +115,7 @@ func (d *DiscardedResponses) ApplyTo(fields []message.Field) []message.Field {
 	return fields
 }
 
-// restrict returns the directives in values, with the collected ones in place of public.
+// restrictCacheControl returns the directives in values, with the collected ones in place of public.
 func (d *DiscardedResponses) restrictCacheControl(values []string) string {
 	directives := slices.Clone(d.directives)
 	for member := range strings.SplitSeq(strings.Join(values, ","), ",") {

@@ -22,7 +22,7 @@ type Response struct {
 	varyBy       []string
 	variantCount uint16
 	flags        uint8
-	// sliced is set for a manifest. slicedSize is then the size of the body.
+	// isManifest is set if the body is stored in slices. slicedSize is then the size of the body.
 	isManifest bool
 	// negotiable is set if the body may be sent in another coding. addVary is set if Accept-Encoding
 	// must then be added to Vary. coded is the stored coding.

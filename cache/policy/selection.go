@@ -17,7 +17,7 @@ type Selection struct {
 	Parts                *Multipart
 	coding               string // the coding that edge applies
 	compressOnTheFly     bool   // the coding is applied while the body is sent
-	// recoded is set if the bytes differ from the stored ones or, for a 304, may differ.
+	// codingChanged is set if the bytes differ from the stored ones or, for a 304, may differ.
 	codingChanged bool
 	// clientETag is, for a 304, the strong ETag that the client sent.
 	clientETag string
@@ -132,7 +132,7 @@ func sentWith304(name string, p *Response) bool {
 	return true
 }
 
-// etag returns the ETag of a recoded selection, or "". It is valid until r is reset.
+// etag returns the ETag of a selection whose coding has changed, or "". It is valid until r is reset.
 func (a *Selection) etag(r *message.Request, p *Response) string {
 	switch {
 	case p.etag == "" || p.etag[0] != '"':

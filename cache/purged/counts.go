@@ -159,7 +159,7 @@ func (t *Table) CountMemory(ctx context.Context, order uint64) error {
 	}
 }
 
-// countMemory walks memory once. The caller holds t.counting.
+// countMemory walks memory once. The caller holds t.countLock.
 func (t *Table) countMemory(ctx context.Context) error {
 	if rest := time.Until(t.nextCountAt); rest > 0 {
 		timer := time.NewTimer(rest)

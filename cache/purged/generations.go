@@ -181,7 +181,7 @@ func signal(c chan struct{}) {
 	}
 }
 
-// fits reports whether the table can take n more entries. The caller holds mu.
+// hasCapacityFor reports whether the table can take n more entries. The caller holds mu.
 func (g *generations) hasCapacityFor(n int) bool {
 	used := g.table.Load().usedSlots
 	return used+n <= generationsMax || used == 0

@@ -22,7 +22,7 @@ type invalidations struct {
 	newestOrder atomic.Uint64 // the order of the latest invalidation
 	mainTable   atomic.Pointer[generationTable]
 	overflow    atomic.Pointer[overflowTable] // nil until it is needed
-	entryCount  atomic.Int64                  // number of entries in names
+	entryCount  atomic.Int64                  // number of entries in mainTable
 
 	journal   *Journal    // may be nil
 	journalOK atomic.Bool // there is a journal, and its last write succeeded

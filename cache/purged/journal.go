@@ -41,7 +41,7 @@ type Journal struct {
 
 	// Guarded by generations.mu.
 	pendingInvalidations []invalidation
-	pendingIncomplete    bool // pending is incomplete
+	pendingIncomplete    bool // pendingInvalidations lacks some unsaved invalidations
 
 	unreadable  bool
 	sweptOrder  uint64 // the order up to which the file omits invalidations
@@ -160,8 +160,10 @@ func (j *Journal) Close() {
 	}
 }
 
-// save makes the invalidations so far durable, and reports whether it succeeded. It rewrites the file
-// after a sweep, or if the file exceeds twice the unswept records by more than slack.
+// save writes the pending invalidations to disk, and reports whether it succeeded. It normally appends
+// them. It rewrites the whole file if appending is not enough or not safe, if a sweep has completed, or
+// if the file has grown to more than 2*n+slack records, where n is the number of entries in the main
+// table.
 func (j *Journal) save(slack int64) bool {
 	g := j.generations
 	g.mu.Lock()

@@ -12,8 +12,9 @@ import (
 const (
 	// smallDiskObjects is the number of objects up to which the disk is swept after every purge.
 	smallDiskObjects = 10_000
-	// On a larger disk, invalidations and narrow purges wait until the load reaches sweepLoadThreshold,
-	// or for sweepDelayMax.
+	// A larger disk is swept when loadFactor reaches sweepLoadThreshold, or when a purge or
+	// invalidation has waited for sweepDelayMax. diskSweepDue has the exceptions, such as a purge of a
+	// whole host.
 	sweepLoadThreshold = 1.0 / 16
 	sweepDelayMax      = 24 * time.Hour
 	// highLoad is the load above which the sweep stops pausing.

@@ -21,7 +21,7 @@ type seenFilter struct {
 const (
 	filterBitsPerKey = 10
 	filterProbes     = 6
-	filterBlockWords = 8 // a row is one cache line and holds all bits of a key
+	filterBlockWords = 8 // a block is one cache line and holds all bits of a key
 )
 
 func newSeenFilter(keys int64) *seenFilter {

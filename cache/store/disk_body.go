@@ -37,7 +37,7 @@ type bodyPiece struct {
 	fillID      uint64
 	sliceNumber int
 
-	mu        sync.Mutex // guards sums until they are loaded
+	mu        sync.Mutex // guards checksums until they are loaded
 	checksums []uint32
 }
 

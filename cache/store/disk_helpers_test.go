@@ -103,7 +103,7 @@ func waitUntil(t testing.TB, what string, condition func() bool) {
 	}
 }
 
-// idle reports whether all appended records and removals have been written to the files.
+// allWritten reports whether all appended records and removals have been written to the files.
 func (d *Disk) allWritten() bool {
 	for _, v := range d.volumes {
 		v.mu.Lock()
@@ -117,7 +117,7 @@ func (d *Disk) allWritten() bool {
 	return true
 }
 
-// ready reports whether all directories are writable and have space for new segments.
+// allWritable reports whether all directories are writable and have space for new segments.
 func (d *Disk) allWritable() bool {
 	for _, v := range d.volumes {
 		v.mu.Lock()

@@ -216,7 +216,7 @@ func (v *volume) closeIdleFiles() {
 	}
 }
 
-// limitFiles wakes the maintenance goroutine if too many files are open.
+// wakeIfTooManyOpenFiles wakes the maintenance goroutine if too many files are open.
 func (v *volume) wakeIfTooManyOpenFiles() {
 	if v.files.open.Load() > v.files.max {
 		signal(v.maintainNow)

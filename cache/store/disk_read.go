@@ -52,7 +52,7 @@ func (pc *bodyPiece) extent(length, off, n int64) extent {
 	return extent{seg: pc.seg, off: pc.off + off, n: n, prefetchBytes: max(min(length-off, bodyPrefetchBytes)-n, 0), kernelReadAhead: length == sliceMax}
 }
 
-// cached reports whether all of the extent is in memory. It does no I/O.
+// inPageCache reports whether all of the extent is in memory. It does no I/O.
 func (e extent) inPageCache() bool {
 	n := min(e.n, e.seg.writtenBytes.Load()-e.off) // the rest is still in the write backlog
 	if n <= 0 {

@@ -342,9 +342,9 @@ func (v *volume) addLoadedSegment(l loadedSegment, list survivorList, reopen boo
 	v.stats.indexFullDrops.Add(replayLog(v.index, v.lastID, l, list))
 }
 
-// repair truncates a segment without a table after its last complete record. If reopen is set, it
-// becomes the open segment; otherwise repair writes its table. If that fails, its objects last until
-// the next sweep.
+// truncateUnsealedSegment truncates a segment without a table after its last complete record. If reopen
+// is set, it becomes the open segment; otherwise its table is written. If that fails, its objects last
+// until the next sweep.
 func (v *volume) truncateUnsealedSegment(l loadedSegment, reopen bool) {
 	seg, table := l.seg, encodeTable(l.seg.id, l.end, l.entries)
 	defer seg.closeIdle()

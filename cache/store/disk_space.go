@@ -23,7 +23,8 @@ const (
 	budgetStepDivisor = 4
 )
 
-// fitBudget sets the budget to the configured size or the available space, whichever is less.
+// fitBudgetToFreeSpace sets the budget to the configured size or the available space, whichever is
+// less.
 func (v *volume) fitBudgetToFreeSpace() {
 	total, free, err := v.tuning.fs.space(v.dir)
 	if err != nil {

@@ -43,7 +43,7 @@ func TestDiskReclaim(t *testing.T) {
 	if err := r.Freshen(keyOf(r.Disk, 10), testMeta(11<<32|2, 0)); err != nil {
 		t.Fatal(err)
 	}
-	held, err := r.Open(keyOf(r.Disk, 20)) // one hit: it is evicted, but this reader can still read it
+	held, err := r.Open(keyOf(r.Disk, 20)) // one hit does not prevent eviction, but held stays readable
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,7 +16,7 @@ type volume struct {
 	dir              string
 	format           formatFile
 	configuredBudget atomic.Int64 // in bytes
-	budget           atomic.Int64 // the current budget; changes together with capacity, under mu
+	budget           atomic.Int64 // the current budget; changes together with segmentCapacity, under mu
 	segmentCapacity  atomic.Int64 // size of a new segment
 	tuning           tuning
 	log              *slog.Logger
@@ -109,7 +109,7 @@ type recordWrite struct {
 	// If expectedIndexWord is not zero, the record is appended only if the index still points to that
 	// word's record.
 	expectedIndexWord slotWord
-	// background exempts the write from the backlog's limit, because its caller can wait.
+	// ignoresBacklogLimit is set for a background write, because its caller can wait.
 	ignoresBacklogLimit bool
 	// completesObject marks the final records of an object whose other slices are in the log. They may
 	// exceed the backlog's limit, because Commit cannot wait and the bytes only move there from a write
@@ -117,7 +117,7 @@ type recordWrite struct {
 	completesObject bool
 	// mayWait selects errMustWait instead of ErrFull if space is likely to become free.
 	mayWait bool
-	// inMemory marks a copy of an object that the memory tier currently serves.
+	// alsoInMemory marks a copy of an object that the memory tier currently serves.
 	alsoInMemory bool
 }
 

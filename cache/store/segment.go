@@ -40,8 +40,8 @@ type segment struct {
 	writtenBytes   atomic.Int64  // bytes in the file
 	minOrder       atomic.Uint64 // no object in the segment has a lower Order
 	verifiedRanges verifiedSpans
-	// readAhead is set once the kernel has read ahead in the file. Even a read of cached pages may then
-	// start further reads, and wait if the device's queue is full.
+	// hadReadAhead is set once the kernel has read ahead in the file. Even a read of cached pages may
+	// then start further reads, and wait if the device's queue is full.
 	hadReadAhead atomic.Bool
 
 	mu             sync.Mutex
@@ -344,8 +344,8 @@ func (s *segment) markWritten(n int) {
 	done := s.writtenBytes.Add(int64(n))
 	c := s.pendingBatches[0]
 	if done == c.off+int64(c.n) && (c.n == batchBytes || s.sealed) {
-		// Do not use s.pending[1:]: the backing array would keep the buffer alive for the life of the
-		// segment, even after it is returned to the pool.
+		// Do not use s.pendingBatches[1:]: the backing array would keep the buffer alive for the life
+		// of the segment, even after it is returned to the pool.
 		s.pendingBatches = slices.Delete(s.pendingBatches, 0, 1)
 		poison.Put(&batchPool, c.buf, c.buf[:])
 	}

@@ -17,11 +17,11 @@ import (
 // A page slot has the address space of its size class, a power of two, but uses only the pages that
 // were written. An object of 600 KiB in a slot of 1 MiB costs 600 KiB, and a body of unknown length can
 // grow in place. A freed page slot is warm: it keeps its pages for the next body of its class, until
-// trim returns them to the kernel. So page slots never fragment.
+// releaseOneFreeSlot returns them to the kernel. So page slots never fragment.
 //
 // Bodies of at most smallBodyBytesMax share a span, which is a page slot of spanBytes divided into
-// equal slots. Spans can become sparse when object sizes shift; Memory.clearSpan then evicts the
-// objects of the emptiest one.
+// equal slots. Spans can become sparse when object sizes shift; Memory.evictEmptiestSpan then evicts
+// the objects of the emptiest one.
 //
 // slabs.residentBytes is the physical memory in use, including warm slots and holes in spans. It grows
 // only by bytes that were first charged to the budget (Memory.reserve).
@@ -77,7 +77,7 @@ type span struct {
 	slot              *pageSlot
 	owners            []*object // indexed by slot; nil if the slot is free
 	freeSlots         []uint16
-	partialSpansIndex int // index in class.partial, or -1 if the span is full
+	partialSpansIndex int // index in class.partialSpans, or -1 if the span is full
 }
 
 // A block is memory for one body; the zero block holds none.
@@ -287,8 +287,8 @@ func (s *slabs) free(b block) {
 	s.release()
 }
 
-// trim returns the pages of one warm slot to the kernel. It returns the bytes freed, or 0 if no slot is
-// warm.
+// releaseOneFreeSlot returns the pages of one warm slot to the kernel. It returns the bytes freed, or 0
+// if no slot is warm.
 func (s *slabs) releaseOneFreeSlot() int64 {
 	if s.freeResidentBytes.Load() == 0 {
 		return 0
@@ -330,7 +330,7 @@ func (s *slabs) shrink(slot *pageSlot, size int) int64 {
 		return 0
 	}
 	freed := int64(slot.residentBytes - end)
-	_ = unix.Madvise(slot.mem[end:slot.residentBytes], unix.MADV_DONTNEED) // as in trim
+	_ = unix.Madvise(slot.mem[end:slot.residentBytes], unix.MADV_DONTNEED) // as in releaseOneFreeSlot
 	slot.residentBytes = end
 	s.residentBytes.Add(-freed)
 	return freed

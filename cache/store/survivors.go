@@ -33,7 +33,7 @@ type survivorList struct {
 	// missing then indicates damage.
 	cleanShutdown bool
 	nextPosition  uint64   // the position of the next record
-	positions     []uint64 // sorted positions of the live records before end
+	positions     []uint64 // sorted positions of the live records before nextPosition
 }
 
 // readSurvivors returns the list of a directory, or the zero value if it has no intact one.

@@ -28,7 +28,7 @@ type Tiered struct {
 
 	stripes     [stripeCount]stripe
 	copyQueue   chan queuedCopy // objects that wait to be copied to disk
-	pinnedBytes atomic.Int64    // total size of the objects that the copies queue pins
+	pinnedBytes atomic.Int64    // total size of the objects that copyQueue pins
 	purgeCheck  func(*Meta) *Meta
 	loadedBytes atomic.Int64 // bytes in the buffers of Load
 	stats       tieredCounters
@@ -342,7 +342,7 @@ func (t *Tiered) freshen(key Key, meta Meta) error {
 	if inMemory != nil && onDisk == nil {
 		return t.memory.Remove(key)
 	}
-	if inMemory == nil && onDisk != nil && onDisk != ErrNotFound { // a failed read wraps ErrNotFound
+	if inMemory == nil && onDisk != nil && onDisk != ErrNotFound { // not errors.Is: read errors wrap ErrNotFound too
 		return t.disk.Remove(key)
 	}
 	return inMemory
