@@ -103,9 +103,10 @@ func allConnected(t *testing.T, all ...*member) bool {
 func (m *member) awaitServing(t *testing.T) (address string) {
 	t.Helper()
 	eventually(t, m.name+" serves", func() bool {
-		_, rest, serves := strings.Cut(edge(t, "status", "--data", m.dataDir), "serving at ")
+		status, _, code := run(t, m.program, "status", "--data", m.dataDir) // fails while it rejoins
+		_, rest, serves := strings.Cut(status, "serving at ")
 		address, _, _ = strings.Cut(rest, ",")
-		return serves
+		return serves && code == 0
 	})
 	return address
 }
@@ -132,7 +133,10 @@ func TestClusterOfRealNodes(t *testing.T) {
 		out := edge(t, "nodes", "--data", b.dataDir)
 		return strings.Contains(out, "this node") && strings.Count(out, "alive") == 3
 	})
-	eventually(t, "edge status says so", func() bool { return strings.Contains(edge(t, "status", "--data", b.dataDir), "3 of 3 nodes alive") })
+	eventually(t, "edge status says so", func() bool {
+		status, _, code := run(t, b.program, "status", "--data", b.dataDir)
+		return code == 0 && strings.Contains(status, "3 of 3 nodes alive")
+	})
 	edge(t, "nodes", "out", "a", "--data", b.dataDir)
 	eventually(t, "c knows that a is out", func() bool {
 		return strings.Contains(edge(t, "nodes", "--data", c.dataDir), ", out") || strings.Contains(edge(t, "nodes", "--data", c.dataDir), " out")
