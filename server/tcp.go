@@ -274,6 +274,7 @@ type conn struct {
 	proxyHeader    proxyproto.Header // zero unless a PROXY header supplied addresses
 	peeked         []byte            // peeked bytes that Read has not returned yet
 	setupFailed    bool              // the connection failed before it was served
+	reader         rawReader
 	cork           cork
 	streamHandover *streamHandover // nil unless it may belong to a stream
 }
@@ -313,7 +314,7 @@ func (c *conn) Read(p []byte) (n int, err error) {
 		n = copy(p, c.peeked)
 		c.peeked = c.peeked[n:]
 	} else {
-		n, err = c.Conn.Read(p)
+		n, err = c.reader.read(c.Conn, p)
 	}
 	if c.streamHandover != nil {
 		c.streamHandover.bytesRead = append(c.streamHandover.bytesRead, p[:n]...)

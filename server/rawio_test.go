@@ -48,3 +48,37 @@ func TestRawWriterReportsAReset(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestRawReaderReadsLikeAConnection(t *testing.T) {
+	dialed, accepted := acceptOne(t)
+	c := &conn{Conn: accepted}
+	c.SetReadDeadline(time.Now().Add(10 * time.Millisecond))
+	n, err := c.Read(make([]byte, 1))
+	if timeout, ok := errors.AsType[net.Error](err); !ok || !timeout.Timeout() || !errors.Is(err, os.ErrDeadlineExceeded) || n != 0 {
+		t.Fatalf("without a writer: %d bytes, %v", n, err)
+	}
+	c.SetReadDeadline(time.Time{})
+	if n, err := c.Read(nil); n != 0 || err != nil {
+		t.Fatalf("into an empty buffer: %d bytes, %v", n, err)
+	}
+	body := make([]byte, 4<<20)
+	rand.Read(body)
+	go func() { dialed.Write(body); dialed.Close() }()
+	if got, err := io.ReadAll(c); err != nil || !bytes.Equal(got, body) {
+		t.Errorf("%d of %d bytes, or different ones: %v", len(got), len(body), err)
+	}
+	c.Close()
+	if _, err := c.Read(body); !errors.Is(err, net.ErrClosed) {
+		t.Errorf("after Close: %v", err)
+	}
+}
+
+// A reset must not look like the end of the input, which would complete a truncated upload.
+func TestRawReaderReportsAReset(t *testing.T) {
+	dialed, accepted := acceptOne(t)
+	dialed.(*net.TCPConn).SetLinger(0)
+	dialed.Close()
+	if n, err := (&conn{Conn: accepted}).Read(make([]byte, 1)); n != 0 || !errors.Is(err, unix.ECONNRESET) {
+		t.Errorf("%d bytes, %v", n, err)
+	}
+}
