@@ -20,12 +20,12 @@ type Realm struct {
 	Prefix    string
 }
 
-// Secrets returns the secrets of a host. The name must be in lower case.
+// Secrets returns the secrets of a host, whose name may be in any case.
 func (t *Table) Secrets(host string) Secrets {
 	if len(t.secrets) == 0 {
 		return Secrets{}
 	}
-	return t.secrets[t.host(host)]
+	return t.secrets[t.host(strings.ToLower(host))]
 }
 
 // collectSecrets runs after all hosts have loaded their credentials.

@@ -32,7 +32,7 @@ func (x *Exchange) maskSignatures(buffer *[]byte, url string) string {
 	if _, rest, absolute := strings.Cut(beforeQuery, "://"); absolute && url[0] != '/' {
 		host, _, _ = strings.Cut(rest, "/")
 	}
-	parameters := x.listener.secrets(strings.ToLower(host)).Parameters
+	parameters := x.listener.secrets(host).Parameters
 	if len(parameters) == 0 {
 		return url
 	}
