@@ -36,9 +36,6 @@ func (c *conn) serveNext() bool {
 		c.refuse(x, fault)
 		return false
 	}
-	if c.r < c.w {
-		c.engine.stats.Pipelined.Add(1)
-	}
 	return c.serve(x, head, limits)
 }
 
@@ -159,6 +156,9 @@ func (c *conn) serve(x *gate.Exchange, head []byte, limits *gate.Limits) bool {
 	if f := c.checkRequest(req); f.status != 0 {
 		c.refuse(x, f)
 		return false
+	}
+	if length >= 0 && int64(c.w-c.r) > length {
+		c.engine.stats.Pipelined.Add(1)
 	}
 	req.HasBody, req.CanSendFile = length != 0, c.plaintextSocket != nil
 	x.ContentLength = length

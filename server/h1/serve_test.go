@@ -50,6 +50,12 @@ func TestPipelining(t *testing.T) {
 	runPlainAndTLS(t, func(t *testing.T, secure bool) {
 		e := start(t, setup{handler: echo, useTLS: secure})
 		c := e.dial()
+		for _, framing := range []string{"Content-Length: 3\r\n\r\nabc", "Transfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n\r\n"} {
+			io.WriteString(c, "POST / HTTP/1.1\r\nHost: a.test\r\n"+framing)
+			if a := c.read("POST"); a.body != "POST / abc" || e.stats.Pipelined.Load() != 0 {
+				t.Fatalf("%q: got %q, and %d counted as pipelined", framing, a.body, e.stats.Pipelined.Load())
+			}
+		}
 		var requests strings.Builder
 		for i := range 50 {
 			fmt.Fprintf(&requests, "GET /%d HTTP/1.1\r\nHost: a.test\r\n\r\n", i)

@@ -9,7 +9,7 @@ type Stats struct {
 	Idle atomic.Int64
 	// Hijacked is the number of connections that handlers have taken over.
 	Hijacked atomic.Int64
-	// Pipelined counts requests that were already followed by more input when their head was read.
+	// Pipelined counts requests that were already followed by another when their head was read.
 	Pipelined atomic.Uint64
 	// LinesTooLong counts 414 responses: the request line exceeded limits.header_bytes.
 	LinesTooLong atomic.Uint64
