@@ -1,6 +1,7 @@
 package main
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/alecthomas/kong"
@@ -28,5 +29,27 @@ func TestPurgeTagIsAnAliasOfGroup(t *testing.T) {
 		if _, err := kong.Must(&cli{}).Parse(append(args, "--prefix")); err == nil {
 			t.Errorf("%s is accepted with --prefix", flag)
 		}
+	}
+}
+
+// The container image names its data directory only in EDGE_DATA.
+func TestCommandsThatReadTheDataDirectoryUseEdgeData(t *testing.T) {
+	found := 0
+	var check func(command *kong.Node)
+	check = func(command *kong.Node) {
+		for _, flag := range command.Flags {
+			if flag.Name != "data" || flag.Default == "" { // init and serve create the directory
+				continue
+			}
+			if found++; !slices.Equal(flag.Envs, []string{"EDGE_DATA"}) {
+				t.Errorf("edge %s --data reads %q", command.Path(), flag.Envs)
+			}
+		}
+		for _, child := range command.Children {
+			check(child)
+		}
+	}
+	if check(kong.Must(&cli{}).Model.Node); found == 0 {
+		t.Error("no command has --data")
 	}
 }

@@ -38,7 +38,7 @@ type getCmd struct {
 	CACert   string        `name:"cacert" placeholder:"FILE" help:"Trust the certificate authorities in this PEM file."`
 	Resolve  []string      `sep:"none" placeholder:"HOST:PORT:ADDR" help:"Connect to ADDR for HOST and PORT; may be repeated."`
 	Timeout  time.Duration `default:"30s" help:"Timeout for each request."`
-	Data     string        `default:"./data" placeholder:"DIR" help:"Data directory of a local node. Its development CA is trusted for loopback addresses."`
+	Data     string        `env:"EDGE_DATA" default:"./data" placeholder:"DIR" help:"Data directory of a local node. Its development CA is trusted for loopback addresses."`
 }
 
 const getRepeatMax = 10_000

@@ -41,7 +41,7 @@ Examples:
 // storeFlags selects the cache directories.
 type storeFlags struct {
 	Directory []string `arg:"" optional:"" placeholder:"DIRECTORY" help:"Disk cache directories, as listed under store.disk in edge.yaml. Default: cache in the data directory."`
-	Data      string   `default:"./data" placeholder:"DIR" help:"Data directory of the node."`
+	Data      string   `env:"EDGE_DATA" default:"./data" placeholder:"DIR" help:"Data directory of the node."`
 }
 
 func (f storeFlags) directories() []string {

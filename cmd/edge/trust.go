@@ -18,7 +18,7 @@ import (
 
 // trustCmd explains how to trust the development CA.
 type trustCmd struct {
-	Data string `default:"./data" placeholder:"DIR" help:"Data directory of the node."`
+	Data string `env:"EDGE_DATA" default:"./data" placeholder:"DIR" help:"Data directory of the node."`
 }
 
 // Help implements kong.HelpProvider.
