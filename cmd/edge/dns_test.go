@@ -72,8 +72,12 @@ dns:
 		{Name: "_site.z.example", Values: []string{"one"}}, {Name: "_site.z.example", Values: []string{"two"}}, {Name: "_site.z.example", Values: []string{"three"}, Add: true},
 	} {
 		put.nodeFlags, put.For = n.nodeFlags, time.Hour
-		if err := put.run(new(bytes.Buffer)); err != nil {
+		var out bytes.Buffer
+		if err := put.run(&out); err != nil {
 			t.Fatal(err)
+		}
+		if keeps := put.Add || put.Name != "_site.z.example"; strings.Contains(out.String(), "besides any earlier ones") != keeps {
+			t.Errorf("%s %v: %s", put.Name, put.Values, &out)
 		}
 	}
 	if got := fmt.Sprint(answers("_acme-challenge.z.example.", dns.TypeTXT), answers("_site.z.example.", dns.TypeTXT)); got != `["one" "two"] ["three" "two"]` {

@@ -108,8 +108,9 @@ func (c *dnsTXTPutCmd) Run() error { return c.run(os.Stdout) }
 
 func (c *dnsTXTPutCmd) run(stdout io.Writer) error {
 	fields := map[string]any{"values": c.Values, "lifetime": c.For.String()}
+	others := ""
 	if c.Add || strings.HasPrefix(strings.ToLower(c.Name), "_acme-challenge.") {
-		fields["add"] = true
+		fields["add"], others = true, ", besides any earlier ones"
 	}
 	body, err := json.Marshal(fields)
 	if err == nil {
@@ -118,7 +119,7 @@ func (c *dnsTXTPutCmd) run(stdout io.Writer) error {
 	if err != nil {
 		return fmt.Errorf("dns txt put: %w", err)
 	}
-	_, err = fmt.Fprintf(stdout, "%s has %d TXT records for %v\n", c.Name, len(c.Values), c.For)
+	_, err = fmt.Fprintf(stdout, "%s has %d TXT records for %v%s\n", c.Name, len(c.Values), c.For, others)
 	return err
 }
 
