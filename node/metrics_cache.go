@@ -107,7 +107,7 @@ func (emit emitter) store(s store.Stats) {
 		{"edge_store_memory_full_total", "Memory writes refused (nothing evictable).", m.Full},
 		{"edge_store_promotions_total", "Objects promoted from disk to memory.", s.Promotions},
 		{"edge_store_promoted_bytes_total", "Bytes promoted to memory.", s.PromotedBytes},
-		{"edge_store_head_hits_total", "Disk hits with the header in memory.", s.HeadHits},
+		{"edge_store_head_hits_total", "Disk lookups that found the header in memory.", s.HeadHits},
 		{"edge_store_loads_refused_total", "Disk hits left to a handler because the buffers for inline disk hits were full.", s.LoadsRefused},
 		{"edge_store_copies_total", "Objects copied to disk.", s.CopiesMade},
 		{"edge_store_copies_dropped_total", "Copies to disk dropped (queue full).", s.CopiesDropped},
