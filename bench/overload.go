@@ -68,7 +68,7 @@ func (p *process) limitCPU() (group string, err error) {
 		parent, file, quota = "/sys/fs/cgroup", "cpu.max", "10000 100000"
 	}
 	if group, err = os.MkdirTemp(parent, "edge-bench-"); err != nil {
-		return "", fmt.Errorf("a CPU limit needs root: %w", err)
+		return "", fmt.Errorf("a CPU limit is %w (it needs root): %w", errUnavailable, err)
 	}
 	pids, err := p.pids()
 	err = errors.Join(err, os.WriteFile(filepath.Join(group, file), []byte(quota), 0o644))

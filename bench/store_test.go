@@ -21,3 +21,11 @@ PASS
 		t.Errorf("%q\nwant %q", rows, want)
 	}
 }
+
+func TestNanosecondsRoundUpToTheNextUnit(t *testing.T) {
+	for value, want := range map[float64]string{999.4: "999 ns", 999.6: "1 µs", 999_700: "1 ms"} {
+		if got := formatNanoseconds(value); got != want {
+			t.Errorf("%v: got %q, want %q", value, got, want)
+		}
+	}
+}
