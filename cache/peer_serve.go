@@ -121,8 +121,10 @@ func (x *exchange) relayToPeer(resp *proxy.Response) {
 	fields := resp.Fields
 	defer func() { _ = resp.Body.Close() }()
 	longLived, stream := x.client.IsLongLived(resp)
-	if longLived && !stream { // a message stream may be a download, which must not be requested twice
-		x.peerWriter.Refuse("lasting") // the response would end when this node restarts
+	// The peer should open a long-lived response itself, or a restart of this node would end it. But a
+	// message stream is relayed: it may be a download, which must not reach the origin twice.
+	if longLived && !stream {
+		x.peerWriter.Refuse("lasting")
 		return
 	}
 	trailers := len(resp.Trailer) > 0 // announced trailers only: reading to the end adds the others

@@ -422,8 +422,8 @@ func (in *sliceSender) checkFirstMissingSlice() error {
 		if x.peerWriter != nil {
 			in.hadMissingSlice = true // not a hit, or the peer would blame this node for a slow origin
 		}
-		if in.noFetch || x.peerWriter != nil && number/slicesPerOwnerRun != in.currentSlice/slicesPerOwnerRun { // that run has its own owner
-			break
+		if in.noFetch || x.peerWriter != nil && number/slicesPerOwnerRun != in.currentSlice/slicesPerOwnerRun {
+			break // for a peer: another node may own the slices in the next run
 		}
 		end := in.rangeEnd
 		if number < in.currentSlice || number > in.currentSlice+sourceLookaheadSlices {

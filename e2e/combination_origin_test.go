@@ -26,7 +26,7 @@ var (
 	fallbackPage = &comboResource{path: "/fallback", skipsAccessCheck: true}
 )
 
-// originDelay gives concurrent requests time to collapse into one fetch. Only coverage depends on it.
+// originDelay gives concurrent requests time to collapse into one fetch. No assertion depends on it.
 const originDelay = 4 * time.Millisecond
 
 // versionByALPN marks an origin without a protocol setting, for which ALPN selects the HTTP version.

@@ -39,7 +39,7 @@ var protocol = cluster.Protocol{Name: "edge-fill/1", ConnectionsMax: fetchesMax}
 const (
 	fieldLevel            = "Edge-Level"
 	fieldKey              = "Edge-Key"    // see shareKeyDigest
-	fieldPurges           = "Edge-Purges" // the barrier, in base64
+	fieldPurges           = "Edge-Purges" // the purges that the receiver must apply first, in base64
 	fieldScheme           = "Edge-Scheme"
 	fieldHost             = "Edge-Host"
 	fieldTarget           = "Edge-Target"

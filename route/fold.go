@@ -47,7 +47,8 @@ func (b *pathBuffer) join(parts ...string) string {
 	return b.stringSince(start)
 }
 
-// fold returns the folded path for an origin with the given syntax, and the features in path.
+// fold returns path as an origin that supports the features in use would read it. found has the
+// features that occur in path.
 func (b *pathBuffer) fold(path string, use pathSyntax) (folded string, found pathSyntax) {
 	start, out := b.mark(), b.bytes
 	inParameter, ascii := false, true

@@ -35,7 +35,7 @@ type udpWorker struct {
 type flow struct {
 	client   netip.AddrPort // port 0 if no replies are expected
 	local    netip.Addr
-	endpoint string // set with spread: packet, which has one session per client and endpoint
+	endpoint string // only with "spread: packet", where a client has a session for each endpoint
 }
 
 func newUDPWorker(l *udpListener, socket int) (*udpWorker, error) {

@@ -34,10 +34,10 @@ func NewDiscardedResponses(r *message.Request) DiscardedResponses {
 	return DiscardedResponses{route: new(route.Route)}
 }
 
-// Add records a discarded response to a GET or HEAD, which arrived at now. The route's settings
-// targets, ignore and strip_set_cookie apply, and any personal response counts as private. static is
-// set if the response comes from a directory, a bucket or a published site; these see no credentials,
-// so it needs no TTL.
+// Add records a discarded response to a GET or HEAD, which arrived at now. It reads the header as the
+// route's cache settings require. A response that is personal, or that could not have been cached,
+// counts as private. static marks a response from a directory, a bucket or a published site, which
+// cannot depend on the visitor even if it is not cacheable.
 func (d *DiscardedResponses) Add(status int, fields []message.Field, static bool, now time.Time) {
 	p := d.receive(status, fields, time.Time{})
 	if p.directives.noStore {

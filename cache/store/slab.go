@@ -50,8 +50,8 @@ type slabs struct {
 	chunks [][]byte
 }
 
-// A pageSlot is address space for one large body or one span. Its current holder owns its fields; while
-// it is free, its class does.
+// A pageSlot is address space for one large body or one span. While it is in use, only its user may
+// access its fields. While it is free, class.mu guards them.
 type pageSlot struct {
 	class         *pageClass
 	mem           []byte
