@@ -32,6 +32,7 @@ type rawReader struct {
 	mu       sync.Mutex
 	socket   syscall.RawConn       // nil unless the connection is TCP
 	readFunc func(fd uintptr) bool // created once, so that a read does not allocate
+	reader   wire.FairReader
 	buffer   []byte
 	n        int
 	err      error
@@ -51,6 +52,9 @@ func (r *rawReader) read(c net.Conn, p []byte) (int, error) {
 	err := r.socket.Read(r.readFunc)
 	n, readErr := r.n, r.err
 	r.buffer, r.n, r.err = nil, 0, nil
+	if readErr != nil && readErr != io.EOF {
+		readErr = &net.OpError{Op: "read", Net: "tcp", Source: c.LocalAddr(), Addr: c.RemoteAddr(), Err: readErr}
+	}
 	return n, cmp.Or(err, readErr)
 }
 
@@ -58,13 +62,13 @@ func (r *rawReader) read(c net.Conn, p []byte) (int, error) {
 // readable.
 func (r *rawReader) readAvailable(fd uintptr) bool {
 	for {
-		switch n, err := wire.ReadNonblocking(int(fd), r.buffer); {
+		switch n, err := r.reader.Read(int(fd), r.buffer); {
 		case err == unix.EINTR:
 			continue
 		case err == unix.EAGAIN:
 			return false
 		case err != nil:
-			r.err = &net.OpError{Op: "read", Net: "tcp", Err: os.NewSyscallError("read", err)}
+			r.err = os.NewSyscallError("read", err)
 		case n == 0:
 			r.err = io.EOF
 		default:

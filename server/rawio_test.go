@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"strings"
 	"testing"
 	"time"
 
@@ -78,7 +79,8 @@ func TestRawReaderReportsAReset(t *testing.T) {
 	dialed, accepted := acceptOne(t)
 	dialed.(*net.TCPConn).SetLinger(0)
 	dialed.Close()
-	if n, err := (&conn{Conn: accepted}).Read(make([]byte, 1)); n != 0 || !errors.Is(err, unix.ECONNRESET) {
+	n, err := (&conn{Conn: accepted}).Read(make([]byte, 1))
+	if n != 0 || !errors.Is(err, unix.ECONNRESET) || !strings.Contains(err.Error(), dialed.LocalAddr().String()) {
 		t.Errorf("%d bytes, %v", n, err)
 	}
 }

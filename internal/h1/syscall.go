@@ -18,6 +18,29 @@ func ReadNonblocking(fd int, b []byte) (int, error) {
 	return syscallResult(n, errno)
 }
 
+// FairReader reads one non-blocking socket whose client may never pause. The zero value is ready.
+//
+// The runtime's monitor thread preempts busy goroutines and polls the network for the others. It
+// sleeps once the process has been idle, and only a timer or an ordinary system call wakes it. So
+// without such calls, one busy client could delay all others on its processor.
+type FairReader struct{ readsSinceWait uint8 }
+
+// ordinaryReadInterval is how often a read goes through the scheduler while data keeps arriving.
+const ordinaryReadInterval = 8
+
+// Read is like ReadNonblocking.
+func (r *FairReader) Read(fd int, b []byte) (n int, err error) {
+	if r.readsSinceWait++; r.readsSinceWait%ordinaryReadInterval == 0 {
+		n, err = unix.Read(fd, b)
+	} else {
+		n, err = ReadNonblocking(fd, b)
+	}
+	if err == unix.EAGAIN {
+		r.readsSinceWait = 0
+	}
+	return n, err
+}
+
 // SendNonblocking writes to a non-blocking socket.
 func SendNonblocking(fd int, b []byte) (int, error) {
 	n, _, errno := unix.RawSyscall6(unix.SYS_SENDTO, uintptr(fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)), unix.MSG_NOSIGNAL, 0, 0)

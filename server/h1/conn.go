@@ -48,7 +48,8 @@ type conn struct {
 	in                 []byte    // the read buffer; nil while none is held
 	r, w               int       // in[r:w] is the unconsumed input
 	firstByte          [1]byte   // read target while idle, if plaintextSocket is nil
-	readN              int       // readN and readErr are readRaw's results
+	reader             wire.FairReader
+	readN              int // readN and readErr are readRaw's results
 	readErr            error
 	readFunc           func(fd uintptr) bool // c.readRaw, bound once
 	engineReadDeadline time.Time             // the engine's read deadline; zero means none
@@ -254,7 +255,7 @@ func (c *conn) finishRead(n int, err error) error {
 func (c *conn) readRaw(fd uintptr) bool {
 	c.acquireReadBuffer()
 	for {
-		n, err := wire.ReadNonblocking(int(fd), c.in[c.w:])
+		n, err := c.reader.Read(int(fd), c.in[c.w:])
 		switch {
 		case err == unix.EINTR:
 			continue
