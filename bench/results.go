@@ -109,7 +109,8 @@ const (
 Each table compares programs on one machine, in alternating rounds after a warm-up, and shows the
 median. CPU is the server's user and system time. Unless noted, edge uses all cores; nginx, HAProxy, h2o and
 Traffic Server have one worker; and all five write access logs. Clients share the machine, so rates
-vary more than CPU ratios, and differences under 15 % can be noise. Compare figures only within a table.
+vary more than CPU ratios, and differences under 15 % can be noise. Compare figures only within a table:
+on a shared virtual machine like this one, the same program can cost twice as much in another run, and ratios change too.
 
 After ` + "`make build`" + `, the command under a table repeats it. Unless noted there, the conditions were:
 `
