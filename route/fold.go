@@ -47,8 +47,8 @@ func (b *pathBuffer) join(parts ...string) string {
 	return b.stringSince(start)
 }
 
-// fold returns path as an origin that supports the features in use would read it. found has the
-// features that occur in path.
+// fold returns the folded path. use is the set of features that the origin supports, and found is the
+// set that occurs in path.
 func (b *pathBuffer) fold(path string, use pathSyntax) (folded string, found pathSyntax) {
 	start, out := b.mark(), b.bytes
 	inParameter, ascii := false, true

@@ -121,7 +121,7 @@ func (v *volume) saveSurvivors(order uint64, stopped bool) error {
 	objects, pieces, _ := v.index.sizes()
 	live := make([]uint64, 0, objects+pieces)
 	v.index.filter(func(w slotWord) bool {
-		// Segments may have been added since last was read. The margin of idMask/2 keeps
+		// Newer segments may have been added meanwhile. The margin of idMask/2 keeps
 		// fullPosition from mistaking their IDs for old ones.
 		if at := fullPosition(last+idMask/2, w.pos()); at < end {
 			live = append(live, at)
