@@ -28,7 +28,7 @@ const (
 func (v *volume) fitBudgetToFreeSpace() {
 	total, free, err := v.tuning.fs.space(v.dir)
 	if err != nil {
-		return // the writer will detect the problem
+		return // the writer detects a full or broken disk
 	}
 	reserved := min(reservedBytes, total/reservedDivisor)
 	v.mu.Lock()
