@@ -52,7 +52,12 @@ func (s *Server) openQUICGroup(key listen.Key, first *net.UDPConn) []*net.UDPCon
 	// The kernel numbers sockets as they join. A draining process may hold sockets that this one has not
 	// inherited, so an existing group never grows.
 	if sharesPort(first) {
-		count = 1 + s.sockets.InheritedCount(key)
+		inherited := 1 + s.sockets.InheritedCount(key)
+		if inherited < count {
+			s.log.Warn("HTTP/3 has too few sockets to keep all cores busy; stop and start the node to add more",
+				"address", first.LocalAddr(), "sockets", inherited, "wanted", count)
+		}
+		count = inherited
 	}
 	group := []*net.UDPConn{first}
 	if count <= 1 {

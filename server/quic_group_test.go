@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"net"
 	"runtime"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -94,6 +95,23 @@ func TestOneSocketServesIfTheGroupFails(t *testing.T) {
 		if _, err := first.Read(make([]byte, 10)); err != nil {
 			t.Fatalf("%v, want every client's packet", err)
 		}
+	}
+}
+
+func TestSmallInheritedGroupIsReported(t *testing.T) {
+	for cores, wantWarning := range map[int]bool{2: false, 16: true} {
+		t.Run(strconv.Itoa(cores), func(t *testing.T) {
+			setCores(t, cores)
+			first := listenOnUDP(t, "127.0.0.1:0")
+			if err := controlUDP(first, sharePort); err != nil {
+				t.Fatal(err)
+			}
+			var log strings.Builder
+			group := (&Server{log: slog.New(slog.NewTextHandler(&log, nil))}).openQUICGroup(listen.Key{}, first)
+			if len(group) != 1 || strings.Contains(log.String(), "stop and start") != wantWarning {
+				t.Errorf("%d sockets and the log %q, want one socket and warning=%t", len(group), &log, wantWarning)
+			}
+		})
 	}
 }
 
