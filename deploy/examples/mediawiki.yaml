@@ -4,6 +4,8 @@
 #   $wgCdnServers = ['192.0.2.1:80'];              # any one node, with its port
 #   $wgCdnServersNoPurge = ['192.0.2.0/24'];       # all nodes
 #   $wgInternalServer = 'http://wiki.example.com'; # if $wgServer is https
+# MediaWiki does not purge a page's other URLs, such as those with ?utm_source=. They can show an edited or deleted
+# page's old text for an hour. To remove it at once: edge purge --host wiki.example.com
 server:
   http: [":80"] # https: docs/guides/tls.md
 origins:
