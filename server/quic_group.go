@@ -55,7 +55,7 @@ func (s *Server) openQUICGroup(key listen.Key, first *net.UDPConn) []*net.UDPCon
 		inherited := 1 + s.sockets.InheritedCount(key)
 		if inherited < count {
 			s.log.Warn("HTTP/3 has too few sockets to keep all cores busy; stop and start the node to add more",
-				"address", first.LocalAddr(), "sockets", inherited, "wanted", count)
+				"address", first.LocalAddr().String(), "sockets", inherited, "wanted", count)
 		}
 		count = inherited
 	}
@@ -78,7 +78,7 @@ func (s *Server) openQUICGroup(key listen.Key, first *net.UDPConn) []*net.UDPCon
 		err = steerByConnectionID(first, count)
 	}
 	if err != nil {
-		s.log.Warn("HTTP/3 uses one socket, which may not keep all cores busy", "address", first.LocalAddr(), "err", err)
+		s.log.Warn("HTTP/3 uses one socket, which may not keep all cores busy", "address", first.LocalAddr().String(), "err", err)
 		for _, unused := range group[1:] {
 			_ = unused.Close() // nothing was written
 		}

@@ -107,9 +107,12 @@ func TestSmallInheritedGroupIsReported(t *testing.T) {
 				t.Fatal(err)
 			}
 			var log strings.Builder
-			group := (&Server{log: slog.New(slog.NewTextHandler(&log, nil))}).openQUICGroup(listen.Key{}, first)
+			group := (&Server{log: slog.New(slog.NewJSONHandler(&log, nil))}).openQUICGroup(listen.Key{}, first)
 			if len(group) != 1 || strings.Contains(log.String(), "stop and start") != wantWarning {
 				t.Errorf("%d sockets and the log %q, want one socket and warning=%t", len(group), &log, wantWarning)
+			}
+			if want := `"address":"` + first.LocalAddr().String() + `"`; wantWarning && !strings.Contains(log.String(), want) {
+				t.Errorf("the log is %s, want %s in it", &log, want)
 			}
 		})
 	}
