@@ -128,7 +128,6 @@ func TestOrdersAreThrottled(t *testing.T) {
 	}
 }
 
-// Retry-After comes from a debug message of the ACME library. This fails if an upgrade changes it.
 func TestErrorsOfTheCA(t *testing.T) {
 	for _, c := range []struct {
 		path, problem, retryAfter string
