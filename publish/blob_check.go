@@ -83,7 +83,7 @@ func (b *blobs) open(h Hash, off, n int64) (*blobReader, error) {
 		err = r.nextPiece()
 	}
 	if err != nil && err != io.EOF {
-		_ = f.Close() // read only
+		b.sites.diskSlots.Close(f)
 		return nil, err
 	}
 	return r, nil
@@ -109,7 +109,10 @@ func (r *blobReader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-func (r *blobReader) Close() error { return r.file.Close() }
+func (r *blobReader) Close() error {
+	r.blobs.sites.diskSlots.Close(r.file)
+	return nil
+}
 
 func (r *blobReader) nextPiece() error {
 	if r.off == r.end {
@@ -173,7 +176,7 @@ func (b *blobs) verifyLocked(h Hash, known *blob) error {
 	if err != nil {
 		return b.recordReadFailure(h, known, 0, err)
 	}
-	defer f.Close()
+	defer b.sites.diskSlots.Close(f)
 	sum, pieces := sha256.New(), new(pieceSums)
 	n, err := io.Copy(io.MultiWriter(sum, pieces), io.NewSectionReader(b.reader(f), 0, known.size))
 	if err == nil && (n != known.size || Hash(sum.Sum(nil)) != h) {

@@ -76,6 +76,23 @@ func Do[T any](s *Slots, timeout time.Duration, f func() (T, error)) (result T, 
 	return f()
 }
 
+// Close closes a file that was only read. On FUSE that waits for the file system, so it takes a slot. If none is
+// free, the file is closed later.
+func (s *Slots) Close(file io.Closer) {
+	closeInSlot := func() {
+		defer s.Release()
+		_ = file.Close() // nothing was written
+	}
+	if s.Take(0) {
+		closeInSlot()
+		return
+	}
+	go func() {
+		s.semaphore <- struct{}{}
+		closeInSlot()
+	}()
+}
+
 // A Reader makes each read of a file in a slot.
 type Reader struct {
 	Slots *Slots

@@ -101,12 +101,12 @@ func (d directoryHandle) respond(r *http.Request, target string, now time.Time) 
 	}
 	f, info, err := d.open(name)
 	if err == nil && info.IsDir() {
-		_ = f.Close() // read only
+		d.slots.Close(f)
 		name = path.Join(name, d.cfg.Index)
 		f, info, err = d.open(name)
 		if !strings.HasSuffix(raw, "/") && (!d.cfg.TriesPaths || err == nil) { // otherwise the try list may map /docs to docs.html
 			if err == nil {
-				_ = f.Close() // read only
+				d.slots.Close(f)
 			}
 			if hasQuery {
 				query = "?" + query
@@ -116,12 +116,12 @@ func (d directoryHandle) respond(r *http.Request, target string, now time.Time) 
 			return resp, nil
 		}
 	} else if err == nil && strings.HasSuffix(raw, "/") {
-		_ = f.Close() // read only
+		d.slots.Close(f)
 		err = fs.ErrNotExist
 	}
 	switch {
 	case err == nil && !info.Mode().IsRegular():
-		_ = f.Close() // read only
+		d.slots.Close(f)
 		return PlainResponse(r, http.StatusNotFound, ""), nil
 	case errors.Is(err, fs.ErrPermission):
 		return PlainResponse(r, http.StatusForbidden, ""), nil
@@ -189,7 +189,7 @@ func fileName(raw string, dotfiles bool) (string, bool) {
 func (d directoryHandle) serveFile(r *http.Request, name string, f *os.File, info fs.FileInfo, now time.Time) (*http.Response, error) {
 	plain, err := d.contentCache.get(d.reader(f), info, now)
 	if err != nil {
-		_ = f.Close() // the earlier error matters more
+		d.slots.Close(f)
 		return nil, err
 	}
 	h := http.Header{"Content-Type": {contentType(name, plain.isUTF8)}, "Accept-Ranges": {"bytes"}}
@@ -198,17 +198,17 @@ func (d directoryHandle) serveFile(r *http.Request, name string, f *os.File, inf
 	}
 	compressed, coding, varies, err := d.openPrecompressed(name, r.Header["Accept-Encoding"])
 	if err != nil {
-		_ = f.Close() // as above
+		d.slots.Close(f)
 		return nil, err
 	}
 	if varies {
 		h["Vary"] = []string{"Accept-Encoding"}
 		if compressed != nil {
-			_ = f.Close() // read only
+			d.slots.Close(f)
 			f, info = compressed.file, compressed.info
 			h["Content-Encoding"] = []string{coding}
 			if plain, err = d.contentCache.get(d.reader(f), info, now); err != nil {
-				_ = f.Close() // as above
+				d.slots.Close(f)
 				return nil, err
 			}
 		}
@@ -226,7 +226,7 @@ func (d directoryHandle) serveFile(r *http.Request, name string, f *os.File, inf
 	selection := evaluateConditions(r, tag, h.Get("Content-Type"), modified, info.Size())
 	resp := partResponse(r, selection, h)
 	if r.Method == http.MethodHead || selection.Length == 0 {
-		_ = f.Close() // read only
+		d.slots.Close(f)
 		return resp, nil
 	}
 	d.cfg.Active.Add(1)
@@ -278,7 +278,7 @@ func (d directoryHandle) openPrecompressed(name string, accept []string) (best *
 		f, info, err := d.open(name + s.Suffix)
 		if isMachineError(err) { // without an answer, Vary could be wrong
 			if best != nil {
-				_ = best.file.Close() // read only
+				d.slots.Close(best.file)
 			}
 			return nil, "", false, err
 		}
@@ -288,11 +288,11 @@ func (d directoryHandle) openPrecompressed(name string, accept []string) (best *
 		regular, weight := info.Mode().IsRegular(), codingWeight(accept, s.Coding)
 		varies = varies || regular
 		if !regular || weight <= bestWeight {
-			_ = f.Close() // read only
+			d.slots.Close(f)
 			continue
 		}
 		if best != nil {
-			_ = best.file.Close() // read only
+			d.slots.Close(best.file)
 		}
 		best, coding, bestWeight = &precompressedFile{f, info}, s.Coding, weight
 	}
@@ -366,7 +366,8 @@ func (b *fileBody) Close() error {
 	}
 	b.closed = true
 	b.cfg.Active.Add(-1)
-	return b.file.Close()
+	b.slots.Close(b.file)
+	return nil
 }
 
 func newResponse(r *http.Request, status int, h http.Header) *http.Response {

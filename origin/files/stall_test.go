@@ -42,6 +42,34 @@ func TestStalledDirectory(t *testing.T) {
 	})
 }
 
+// On FUSE, closing a file waits for the file system, so it needs a slot too. The caller must not wait for that.
+func TestStalledDiskPostponesClosing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, _ := newFixture(t, map[string]string{"a.txt": "content"}, nil)
+		resp, err := f.do(http.MethodGet, "/a.txt")
+		if err != nil {
+			t.Fatal(err)
+		}
+		file := resp.Body.(struct {
+			io.Reader
+			io.Closer
+		}).Closer.(*fileBody).file
+		for range diskwait.ThreadsMax {
+			f.slots.Take(0)
+		}
+		resp.Body.Close()
+		synctest.Wait()
+		if _, err := file.Stat(); err != nil {
+			t.Errorf("without a free slot: %v, want the file still open", err)
+		}
+		f.slots.Release()
+		synctest.Wait()
+		if _, err := file.Stat(); err == nil || !f.slots.Take(0) {
+			t.Errorf("with a free slot, Stat gave %v; want the file closed and the slot free again", err)
+		}
+	})
+}
+
 // A precompressed copy that cannot be checked does not count as missing.
 func TestStallWhileLookingForCompressedCopies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
