@@ -24,6 +24,7 @@ func (w *accessWarnings) warnSharedPages(h *Host, isServer func(origin string) b
 	for k := range h.Rules {
 		switch rule := &h.Rules[k]; {
 		case rule.When.Path != nil && !slices.Contains(rule.When.Path, "/*"), slices.Contains(rule.When.Not.Cookies, "*"):
+		case !rule.givesPagesTTL() && rule.When.selectsSomeVisitors(): // it does not protect the others
 		case isTrue(rule.Cache.Bypass) && slices.Contains(rule.When.Cookies, "*"):
 			return
 		case rule.givesPagesTTL(), isTrue(rule.Cache.Key.Only):
@@ -34,6 +35,11 @@ func (w *accessWarnings) warnSharedPages(h *Host, isServer func(origin string) b
 		w.add(baseAt+".cache.freshness", "shares pages that the origin has personalised by a cookie: "+
 			"set cache.key.only: true and bypass the login cookies, or limit the rule by path or types (see docs/guides/caching.md)")
 	}
+}
+
+// selectsSomeVisitors reports whether c requires more of a request than having a cookie.
+func (c *Conditions) selectsSomeVisitors() bool {
+	return (c.Cookies != nil && !slices.Contains(c.Cookies, "*")) || c.Query != nil || c.Headers != nil || c.Clients != nil || c.Countries != nil
 }
 
 func (p *Policy) givesPagesTTL() bool {
