@@ -13,7 +13,7 @@ func folderToken(expires, host, folder string) string {
 
 // waysOutOfAFolder are spellings of "../".
 var waysOutOfAFolder = []string{"../", "%2e%2E/", ".%2e/", "..%2F", "..%5C", `..\`, "..;/", "..;a/", "..%3B/", "/../", "./../", ";/../", "hd/../../",
-	"hd%2F..%2F..%2F", `hd\..\..\`, "hd//../../", "%252e%252e/", "..%252F", "..%20/", "..%00/", "..%09/"}
+	"hd%2F..%2F..%2F", `hd\..\..\`, "hd//../../", "%252e%252e/", "..%252F", "..%20/", "..%00/", "..%09/", ".%09./"}
 
 // probeFolderTokens caches the files of two folders, and tries to read one with the token of the other. The
 // host has no routes, which would make edge refuse dot segments anyway.

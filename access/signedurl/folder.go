@@ -69,14 +69,16 @@ func firstSegments(path string, n int) string {
 }
 
 // isInside reports whether every origin reads the target as something below folder. That includes origins
-// that decode twice or ignore what follows "..". The folder itself is outside: /a/ may be served from /a.html.
+// that decode twice, drop tabs and line ends, or ignore what follows "..". The folder itself is outside: /a/ may
+// be served from /a.html.
 func isInside(folder, sent string) bool {
 	path, _, _ := strings.Cut(sent, "?")
 	name, ok := strings.CutPrefix(path, folder)
 	var once, twice [512]byte
 	name = asString(appendUnescaped(twice[:0], asString(appendUnescaped(once[:0], name))))
-	return ok && folder != "" && name != "" && !strings.ContainsAny(name[:1], "/\\;?#\x00") && !target.HasDotSegment(path) &&
-		!strings.HasPrefix(name, "..") && !strings.Contains(name, "/..") && !strings.Contains(name, `\..`)
+	name = strings.TrimPrefix(name, ".") // one dot does not make a name
+	return ok && folder != "" && name != "" && !strings.ContainsAny(name[:1], "./\\;?#\x00") && !target.HasDotSegment(path) &&
+		!strings.ContainsAny(name, "\t\r\n") && !strings.Contains(name, "/..") && !strings.Contains(name, `\..`)
 }
 
 // AppendMaskedTokens appends a URL with "***" for the signatures of its tokens. It goes by their shape, so

@@ -43,7 +43,7 @@ func TestFolderToken(t *testing.T) {
 		r.Token, r.Target = CutToken(token+path, []string{"/other", "/t"})
 		return v.Verify(&r, time.Unix(now, 0))
 	}
-	for _, path := range []string{"/films/42/master.m3u8", "/films/42/hd/a..b.ts?_HLS_msn=1&CMCD=nor%3D/../a", "/%66ilms/4%32/100%25.ts"} {
+	for _, path := range []string{"/films/42/master.m3u8", "/films/42/hd/a..b.ts?_HLS_msn=1&CMCD=nor%3D/../a", "/%66ilms/4%32/100%25.ts", "/films/42/.a"} {
 		if got, err := verify(path, 4000000000); got != path || err != nil {
 			t.Errorf("%s: got %q, %v, want it accepted unchanged", path, got, err)
 		}
@@ -51,7 +51,8 @@ func TestFolderToken(t *testing.T) {
 			t.Errorf("%s: got %v, want %v", path, err, ErrExpired)
 		}
 	}
-	for _, rest := range []string{"", "/", "/?a", "//", "/;a", "/%2F", "/.", "1/a", "%2Fa/b", "?/a", "/../a", "/a/%2e%2E/b", "/%252e%252e/a", "/..%20/a", "/a%5C..%00"} {
+	for _, rest := range []string{"", "/", "/?a", "//", "/;a", "/%2F", "/.", "1/a", "%2Fa/b", "?/a", "/../a", "/a/%2e%2E/b", "/%252e%252e/a", "/..%20/a", "/a%5C..%00",
+		"/%252e", "/%252e/", "/.%3F", "/.%23", "/.%09./a", "/a/%0A../%0D../b"} {
 		if _, err := verify("/films/42"+rest, 0); err != ErrSignature {
 			t.Errorf("/films/42%s: got %v, want %v", rest, err, ErrSignature)
 		}
