@@ -3,6 +3,7 @@ package policy
 // freshness.go computes a response's TTL and age (RFC 9111 4.2).
 
 import (
+	"net/http"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -62,9 +63,13 @@ func (p *Received) Fresh(rt *route.Route) bool {
 func (p *Received) readDirectives(rt *route.Route) {
 	p.directives, p.hasTargetedHeader = effectiveDirectives(p.Fields, rt.Targets)
 	contentType, _ := message.Get(p.Fields, "content-type")
-	ignored := rt.Ignores(p.Code, contentType)
+	status := p.Code
+	if status == http.StatusPartialContent { // it is stored as part of a 200
+		status = http.StatusOK
+	}
+	ignored := rt.Ignores(status, contentType)
 	p.directives.ignore(ignored)
-	_, force, ruled := rt.Lifetime(p.Code, contentType)
+	_, force, ruled := rt.Lifetime(status, contentType)
 	if p.ttlFromRule = force; ruled && !force {
 		_, explicit := p.explicitLifetime()
 		p.ttlFromRule = !explicit
