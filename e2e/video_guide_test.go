@@ -41,7 +41,7 @@ func TestVideoGuide(t *testing.T) {
 	}
 	live, film := "http://live.example.com/cam/", sign("video.example.com", "/films/42/", "4h")
 	member, otherMember := sign("members.example.com", "/cam/", "4h"), sign("members.example.com", "/cam/", "5h")
-	for _, step := range []struct{ method, link, want string }{
+	for i, step := range []struct{ method, link, want string }{
 		{"GET", live + "index.m3u8?CMCD=a", `^200 \* .*ttl=(1|0|-\d+); stored /cam/index.m3u8$`},
 		{"GET", live + "index.mpd", `^200 \* .*ttl=(1|0|-\d+); stored`},
 		{"GET", live + "index.m3u8?CMCD=a&_HLS_msn=7", `ttl=([2-9]|1[012]); stored /cam/index.m3u8\?_HLS_msn=7$`},
@@ -59,7 +59,8 @@ func TestVideoGuide(t *testing.T) {
 		{"OPTIONS", film + "1.m4s", `^204 \*\* `},
 		{"GET", strings.Replace(film, "/42/", "/43/", 1) + "1.m4s", `^403 `},
 	} {
-		resp := must(http.DefaultClient.Do(videoRequest(t.Context(), n, step.method, step.link)))
+		page := fmt.Sprintf("https://player-%d.example.com", i) // pages on all domains share a response
+		resp := must(http.DefaultClient.Do(videoRequest(t.Context(), n, step.method, step.link, "Origin", page)))
 		h := resp.Header
 		got := fmt.Sprintf("%d %s%s %s %s", resp.StatusCode, h.Get("Access-Control-Allow-Origin"), h.Get("Access-Control-Allow-Headers"), h.Get("Cache-Status"), must(io.ReadAll(resp.Body)))
 		resp.Body.Close()

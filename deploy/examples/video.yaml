@@ -38,7 +38,7 @@ hosts:
     access: {signed: {secret_file: /etc/edge/links.secret, signature: path}}
     cache:
       key: {query: {allow: []}}
-      freshness: [{lifetime: 24h}]
+      freshness: [{lifetime: 24h, ignore: [vary]}]
       stale_if_error: 24h
     response: *cors
     rules: [*preflight]
