@@ -67,7 +67,7 @@ func (p *Received) readDirectives(rt *route.Route) {
 	if status == http.StatusPartialContent { // it is stored as part of a 200
 		status = http.StatusOK
 	}
-	ignored := rt.Ignores(status, contentType)
+	ignored := rt.Ignores(status, contentType) | rt.Ignores(p.Code, contentType)
 	p.directives.ignore(ignored)
 	_, force, ruled := rt.Lifetime(status, contentType)
 	if p.ttlFromRule = force; ruled && !force {
