@@ -221,6 +221,7 @@ func (p *pageTab) testHostileText() {
 		rawHTTP1(p.t, p.nodes[0].http, "GET "+path+" HTTP/1.1\r\nHost: www.example.com\r\nUser-Agent: "+path+"\r\nReferer: javascript:"+path+"\r\nConnection: close\r\n\r\n")
 	}
 	p.get(p.t, 0, "/bad%FF%FE", "User-Agent: /bad\xff\xfe", "Referer: /bad\xff\xfe") // the unescaped target above was refused
+	p.get(p.t, 0, "/from-ipv6", "X-Forwarded-For: 2001:db8:1234:5678:9abc:def0:1234:5678")
 	p.openScreen("requests")
 	p.awaitText("#tail", `400\slocal`)
 	for _, list := range []string{"#tail", "[aria-label='Most requested']", "[aria-label='User agents']", "[aria-label=Referrers]"} {
@@ -228,6 +229,9 @@ func (p *pageTab) testHostileText() {
 			p.awaitText(list, want)
 		}
 	}
+	p.must(nil, chromedp.Do(p.ctx, chromedp.EmulateViewport(390, 900)))
+	p.await("visible('#tail .narrow').length > 0 && visible('.narrow').every((e) => e.scrollWidth <= e.clientWidth)") // reasons are not cut off
+	p.must(nil, chromedp.Do(p.ctx, chromedp.EmulateViewport(1440, 900)))
 	p.openScreen("url?url=" + url.QueryEscape("http://www.example.com/"+markup))
 	p.awaitText("#explanation", "<img")
 	p.await(`!$('img') && !$('a:not([href^="#"])')`)
