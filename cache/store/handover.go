@@ -4,7 +4,6 @@ package store
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"golang.org/x/sys/unix"
@@ -92,14 +91,14 @@ func (v *volume) endLog() {
 	}
 }
 
-// HandOver closes the disk tier, so that another process can open it, and shrinks the memory
-// tier to a quarter. Open objects stay readable.
+// HandOver closes the disk tier, so that another process can open it. Open objects stay readable.
+// The memory tier shrinks to a quarter in the background, because new connections wait for this call.
 func (t *Tiered) HandOver() error {
 	budget := unit.Bytes(t.memory.budget.Load())
 	smaller := MemoryConfig{Bytes: min(budget, max(budget/4, handoverMemoryBytesMin))}
-	var err error
-	if t.disk != nil {
-		err = t.disk.Close()
+	defer t.shrinking.Go(func() { _ = t.memory.Apply(smaller) }) // the size is valid
+	if t.disk == nil {
+		return nil
 	}
-	return errors.Join(err, t.memory.Apply(smaller))
+	return t.disk.Close()
 }

@@ -279,3 +279,25 @@ func TestHandOverWithAGapInTheLog(t *testing.T) {
 	wantNone(t, next.disk, keyOf(next.disk, 1))
 	wantTag(t, next.disk, keyOf(next.disk, 119), 120<<32)
 }
+
+// Connections wait for the handover, so it must not wait for the evictions of a large memory tier.
+func TestHandOverShrinksMemoryInTheBackground(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, err := Open(Config{Memory: MemoryConfig{Bytes: 2 * handoverMemoryBytesMin}}, nil)
+		mustSucceed(t, err)
+		for i := 0; s.memory.usedBytes.Load() <= int64(handoverMemoryBytesMin)+1<<20; i++ {
+			put(t, s.memory, s.Hasher().Key(fmt.Sprint(i)), make([]byte, 512<<10))
+		}
+		evict, returned := make(chan struct{}), make(chan error, 1)
+		s.SetDiscardHook(func(Stored) { <-evict })
+		go func() { returned <- s.HandOver() }()
+		if synctest.Wait(); len(returned) != 1 {
+			t.Error("the handover waits for an eviction")
+		}
+		close(evict)
+		if synctest.Wait(); s.memory.usedBytes.Load() > int64(handoverMemoryBytesMin) {
+			t.Errorf("%d bytes are in use, want at most %v", s.memory.usedBytes.Load(), handoverMemoryBytesMin)
+		}
+		mustSucceed(t, errors.Join(<-returned, s.Close()))
+	})
+}
