@@ -46,10 +46,11 @@ func (x *Responder) FailFetch(err error) {
 	}
 	x.proxy.LogFailedFetch(x.r, err)
 	retryHeader := retryAfter(err, status)
-	if errors.Is(err, ticket.ErrOverloaded) {
+	invited := errors.Is(err, ticket.ErrOverloaded)
+	if invited {
 		retryHeader = append(retryHeader, x.inviteRetry()...)
 	}
-	if x.sendErrorPage(status, token, retryHeader...) {
+	if x.sendErrorPage(status, token, invited, retryHeader...) {
 		return
 	}
 	reason := "the origin is unreachable or sent an invalid response"
@@ -120,8 +121,9 @@ func (p *Proxy) proxyStatus(token string) message.Field {
 	return message.Field{"proxy-status", p.name + "; error=" + token}
 }
 
-// sendErrorPage sends the route's error page, and reports whether there is one.
-func (x *Responder) sendErrorPage(status int, token string, more ...message.Field) bool {
+// sendErrorPage sends the route's error page, and reports whether there is one. If the client is
+// invited to retry, response rules cannot make the page and its ticket storable.
+func (x *Responder) sendErrorPage(status int, token string, invited bool, more ...message.Field) bool {
 	page, ok := x.r.Route.OutagePage(status)
 	if !ok {
 		return false
@@ -129,7 +131,11 @@ func (x *Responder) sendErrorPage(status int, token string, more ...message.Fiel
 	status = cmp.Or(page.Status, status)
 	x.proxy.stats.Pages.Add(1)
 	x.r.Outcome.Detail = detailErrorPage
-	x.writeError(status, message.ApplyResponseRules(x.errorFields(page.Type, page.Body, token, more), x.r), page.Body)
+	fields := message.ApplyResponseRules(x.errorFields(page.Type, page.Body, token, more), x.r)
+	if invited {
+		fields = message.Set(fields, "cache-control", "no-store")
+	}
+	x.writeError(status, fields, page.Body)
 	return true
 }
 

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"edgecdn/internal/ticket"
 	"edgecdn/route"
 )
 
@@ -42,6 +43,12 @@ func TestErrorResponses(t *testing.T) {
 		{
 			name: "outage page", policy: route.Policy{Response: rules, Fallback: route.Fallback{Page: page, Status: 503}}, reply: reply{err: errRefused},
 			result: "503 sorry", header: headers{"proxy-status": "edge; error=connection_refused", "cache-control": "no-store", "content-length": "5", "x-app": "1"},
+		},
+		{
+			name:   "no rule makes a ticket storable",
+			policy: route.Policy{Response: route.Fields{Set: map[string]string{"Cache-Control": "public, max-age=600"}}, Fallback: route.Fallback{Page: page}},
+			reply:  reply{err: errors.Join(ticket.ErrOverloaded, fetchError{"connection_limit_reached", 503, time.Second})},
+			result: "503 sorry", header: headers{"cache-control": "no-store", "retry-after": "1"},
 		},
 		{
 			name: "page for a status", policy: route.Policy{Fallback: route.Fallback{Pages: map[string]string{"4xx": page}}},
