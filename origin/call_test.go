@@ -462,10 +462,15 @@ func TestLatencyWindowP95(t *testing.T) {
 }
 
 // An upgraded connection holds its lease until it is closed, if concurrency is configured and lasting
-// is not.
+// is not. With tickets there are few slots, so it holds none.
 func TestUpgradeHoldsItsLease(t *testing.T) {
+	t.Run("concurrency", func(t *testing.T) { testUpgradeSlots(t, false, 1) })
+	t.Run("tickets", func(t *testing.T) { testUpgradeSlots(t, true, 0) })
+}
+
+func testUpgradeSlots(t *testing.T, tickets bool, slots int) {
 	_, cfg := scriptedOrigin(t, "h1")
-	cfg.Pool.Concurrency = 10
+	cfg.Pool.Concurrency, cfg.Pool.Tickets = 10, tickets
 	f := newFixture(t, cfg)
 	r := f.request(t.Context(), "GET", "/_origin/ws", nil)
 	for name, value := range map[string]string{"Connection": "Upgrade", "Upgrade": "websocket", "Sec-Websocket-Version": "13", "Sec-Websocket-Key": "dGhlIHNhbXBsZSBub25jZQ=="} {
@@ -475,7 +480,7 @@ func TestUpgradeHoldsItsLease(t *testing.T) {
 	if err != nil || resp.StatusCode != 101 {
 		t.Fatal(resp, err)
 	}
-	want(t, "under way", f.state().Active, 1)
+	want(t, "under way", f.state().Active, slots)
 	if _, ok := resp.Body.(io.ReadWriteCloser); !ok {
 		t.Error("nothing can be written")
 	}

@@ -73,7 +73,8 @@ type Config struct {
 	// Maximum open connections to each endpoint. Further requests wait. Default: 2048.
 	Connections int `yaml:"connections"`
 	// Maximum open WebSockets, event streams and gRPC calls to the origin; more get 503. They count toward
-	// `connections` and `concurrency` only if one of those is set and this key is not. Default: 10000.
+	// `connections` and `concurrency` only if one of those is set, and neither this key nor `tickets`.
+	// Default: 10000.
 	Lasting int `yaml:"lasting"`
 	// Maximum time to connect to an endpoint, including the TLS handshake. Default: 5s.
 	DialTimeout time.Duration `yaml:"dial_timeout"`
@@ -100,7 +101,7 @@ const connectionsMax, longLivedMax = 65536, 10000000
 func (c Config) WithDefaults() Config {
 	c.Index = cmp.Or(c.Index, "index.html")
 	c.Locations = c.Locations || c.HostFrom == hostFromURL
-	if c.Connections == 0 && c.Pool.Concurrency == 0 {
+	if c.Pool.Tickets || (c.Connections == 0 && c.Pool.Concurrency == 0) {
 		c.Lasting = cmp.Or(c.Lasting, 10000)
 	}
 	c.Connections = cmp.Or(c.Connections, 2048)
