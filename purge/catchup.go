@@ -16,6 +16,7 @@ package purge
 
 import (
 	"fmt"
+	"maps"
 	"time"
 )
 
@@ -148,9 +149,7 @@ func (m *machine) updateContact() {
 // requestMissingEntries requests missing entries, and fences the node if they have been missing for too
 // long.
 func (m *machine) requestMissingEntries() {
-	if m.partialEntry.id.Number != 0 && m.now.Sub(m.partialEntry.updatedAt) > m.cfg.retryAfter {
-		m.partialEntry = partialEntry{}
-	}
+	maps.DeleteFunc(m.partialEntries, func(_ EntryID, p partialEntry) bool { return m.now.Sub(p.updatedAt) > m.cfg.retryAfter })
 	for _, log := range sortedLogs(m.unconfirmedLogs, func(_ Incarnation, t *logState) bool { return t.highestKnownNumber > t.number }) {
 		t := m.logs[log]
 		late := m.now.Sub(t.missingSince)
@@ -194,11 +193,8 @@ func (m *machine) requestNextEntries(log Incarnation, t *logState) {
 	case from != nil:
 		m.stats.Asked.Add(1)
 		t.requestedAt, t.requestedFrom, t.trimmedSince, t.noSourceSince = m.now, from.Name, time.Time{}, time.Time{}
-		offset := uint64(0)
-		if m.partialEntry.id == (EntryID{log, t.number + 1}) {
-			offset = uint64(len(m.partialEntry.data))
-		}
-		m.send(from.Name, encodeRequest(EntryID{log, t.number}, offset))
+		offset := len(m.partialEntries[EntryID{log, t.number + 1}].data)
+		m.send(from.Name, encodeRequest(EntryID{log, t.number}, uint64(offset)))
 	case m.awaitsPeers(): // a peer that has yet to connect may have the entries
 	case ahead:
 		t.noSourceSince = time.Time{}
@@ -318,9 +314,11 @@ func (m *machine) onFenceRelease() {
 	m.purgeAllAndSkipMissed("an operator released this node before it had caught up", func(_ Incarnation, t *logState) bool { return t.number < t.catchUpTarget })
 }
 
+// partialEntriesMax is how many large entries are assembled at once. Others are requested again later.
+const partialEntriesMax = 8
+
 // partialEntry is a large entry that is being received in parts.
 type partialEntry struct {
-	id          EntryID
 	entryLength uint64
 	data        []byte
 	updatedAt   time.Time
@@ -331,25 +329,27 @@ func (m *machine) receivePart(from string, msg *message) {
 	if t == nil || t.requestedFrom != from || msg.id.Number != t.number+1 || m.isAppliedOrInFlight(msg.id) {
 		return
 	}
-	if m.partialEntry.id != msg.id || m.partialEntry.entryLength != msg.entryLength {
-		if m.partialEntry.id != (EntryID{}) && m.now.Sub(m.partialEntry.updatedAt) < m.cfg.retryAfter && m.partialEntry.id != msg.id {
-			return // assemble one entry at a time
-		}
-		m.partialEntry = partialEntry{id: msg.id, entryLength: msg.entryLength}
-	}
-	if msg.offset != uint64(len(m.partialEntry.data)) {
+	p, begun := m.partialEntries[msg.id]
+	if !begun && len(m.partialEntries) >= partialEntriesMax {
+		m.stats.Overflowed.Add(1)
 		return
 	}
-	m.partialEntry.data, m.partialEntry.updatedAt, t.requestedAt = append(m.partialEntry.data, msg.part...), m.now, time.Time{}
-	if uint64(len(m.partialEntry.data)) < m.partialEntry.entryLength {
-		t.requestedAt = m.now
-		m.send(from, encodeRequest(EntryID{msg.id.Log, t.number}, uint64(len(m.partialEntry.data))))
+	if p.entryLength != msg.entryLength {
+		delete(m.partialEntries, msg.id)
+		p = partialEntry{entryLength: msg.entryLength}
+	}
+	if msg.offset != uint64(len(p.data)) {
 		return
 	}
-	raw := m.partialEntry.data
-	m.partialEntry = partialEntry{}
-	if e, err := decodeEntry(raw); err == nil && e.Source == msg.id {
-		m.receiveEntries(from, []Entry{e}, [][]byte{raw})
+	p.data, p.updatedAt, t.requestedAt = append(p.data, msg.part...), m.now, time.Time{}
+	if uint64(len(p.data)) < p.entryLength {
+		m.partialEntries[msg.id], t.requestedAt = p, m.now
+		m.send(from, encodeRequest(EntryID{msg.id.Log, t.number}, uint64(len(p.data))))
+		return
+	}
+	delete(m.partialEntries, msg.id)
+	if e, err := decodeEntry(p.data); err == nil && e.Source == msg.id {
+		m.receiveEntries(from, []Entry{e}, [][]byte{p.data})
 	} else {
 		m.stats.Damaged.Add(1)
 	}

@@ -24,6 +24,7 @@ func (s *Replicator) Purge(ctx context.Context, r Request) (Receipt, error) {
 	}
 	receipt, err := s.log.Purge(ctx, r)
 	if err == nil {
+		s.awaitTransfer(ctx, r.Targets, &receipt)
 		s.addPeerStates(&receipt)
 	}
 	return receipt, err

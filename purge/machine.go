@@ -149,7 +149,7 @@ type machine struct {
 	savedLastContact      int64
 	lastFullPositionAt    time.Time
 	lastDeltaPositionAt   time.Time
-	partialEntry          partialEntry
+	partialEntries        map[EntryID]partialEntry
 	unconvergedPurges     []unconvergedPurge // own purges that have not reached all members
 	convergenceTimes      durationRing
 
@@ -176,6 +176,7 @@ func newMachine(l *Log, cfg replicationConfig, standalone, fresh bool, stats *St
 	m := &machine{
 		cfg: cfg, ownLog: l.sourceID, trimmedUpTo: l.trimmedUpTo, stats: stats, standalone: standalone, startedEmpty: fresh,
 		logs: map[Incarnation]*logState{}, logsAwaitingHeadWrite: map[Incarnation]bool{}, peers: map[string]*peer{}, lastContact: l.lastContact,
+		partialEntries: map[EntryID]partialEntry{},
 	}
 	for log, r := range l.positions {
 		t := &logState{numberSet: numberSet{number: r.number}, highestKnownNumber: r.number, lastSentNumber: r.number, advancedAt: int64(l.lastPurge[log]) * 60_000}

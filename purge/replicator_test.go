@@ -21,6 +21,7 @@ type fakeCluster struct {
 	isolated     map[string]bool // nodes that can neither send nor receive
 	full         string          // name of a node that reports a full backlog
 	firstRelease string          // name of a node that runs the first release
+	delay        time.Duration   // how long each message travels
 }
 
 type fakeMesh struct {
@@ -33,6 +34,7 @@ type fakeMesh struct {
 type meshMessage struct {
 	from string
 	msg  []byte
+	due  time.Time
 }
 
 func (n *fakeMesh) Peers() []Peer {
@@ -58,7 +60,7 @@ func (n *fakeMesh) Send(to string, msg []byte) error {
 		return errors.New("no stream")
 	}
 	select {
-	case other.inbox <- meshMessage{n.name, msg}:
+	case other.inbox <- meshMessage{n.name, msg, time.Now().Add(n.cluster.delay)}:
 		return nil
 	default:
 		return errors.New("full")
@@ -119,6 +121,7 @@ func startReplicator(t *testing.T, h *fakeCluster, name string, fsys *memFS) *re
 		for {
 			select {
 			case m := <-n.inbox:
+				time.Sleep(time.Until(m.due))
 				s.Receive(m.from, m.msg)
 			case <-ctx.Done():
 				return
