@@ -88,7 +88,7 @@ func (s *Replicator) awaitTransfer(ctx context.Context, targets []Target, r *Rec
 	for i := range targets {
 		size += len(targets[i].Host) + len(targets[i].Name)
 	}
-	if size < partBytes {
+	if size < partBytes || r.Entry.EntryID == (EntryID{}) { // a repeat of a trimmed purge names no entry
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, defaultReplicationConfig.fenceAfter)

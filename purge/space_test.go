@@ -141,3 +141,36 @@ func largeRequest() Request {
 	}
 	return urlRequest(urls...)
 }
+
+// The receipt of a trimmed purge names no entry, so no peer could ever confirm it.
+func TestRepeatOfTrimmedLargePurgeDoesNotWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := &fakeCluster{nodes: map[string]*fakeMesh{}, isolated: map[string]bool{}}
+		sender, peer := startReplicator(t, h, "sender", newMemFS(1)), startReplicator(t, h, "peer", newMemFS(2))
+		defer sender.stop()
+		defer peer.stop()
+		time.Sleep(2 * time.Second)
+		synctest.Wait()
+		sender.mu.Lock()
+		sender.tuning.receiptsMin = 1
+		sender.mu.Unlock()
+		keyed := largeRequest()
+		keyed.Key = "deploy"
+		first, err := sender.replicator.Purge(t.Context(), keyed)
+		for i := 0; i < 10 && err == nil; i++ { // more than a segment
+			_, err = sender.replicator.Purge(t.Context(), largeRequest())
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		sender.cache.sweep()
+		time.Sleep(time.Minute)
+		if _, ok := sender.Receipt(first.ID); ok {
+			t.Fatal("the purge was not trimmed")
+		}
+		began := time.Now()
+		if again, err := sender.replicator.Purge(t.Context(), keyed); err != nil || again.ID != first.ID || time.Since(began) != 0 {
+			t.Errorf("purge %v, %v after %v, want %v at once", again.ID, err, time.Since(began), first.ID)
+		}
+	})
+}
