@@ -22,9 +22,8 @@ func (s *Replicator) Purge(ctx context.Context, r Request) (Receipt, error) {
 			return Receipt{}, err
 		}
 	}
-	receipt, err := s.log.Purge(ctx, r)
+	receipt, err := s.purgeAtPeersPace(ctx, r)
 	if err == nil {
-		s.awaitTransfer(ctx, r.Targets, &receipt)
 		s.addPeerStates(&receipt)
 	}
 	return receipt, err

@@ -74,6 +74,7 @@ type Replicator struct {
 	serveQueue chan action
 	countQueue chan action
 	headQueue  chan action
+	turn       chan struct{} // held by the large purge that peers are fetching
 
 	inboxMu     sync.Mutex
 	inbox       []event
@@ -82,6 +83,7 @@ type Replicator struct {
 	mu           sync.Mutex
 	machine      *machine
 	changed      chan struct{} // closed and replaced when receipts may have changed
+	inTransfer   EntryID       // the latest large purge
 	countWaiters map[EntryID][]chan Node
 	warnedPeers  map[string]bool // peers already logged for sending an unreadable message
 }
@@ -95,7 +97,7 @@ func NewReplicator(l *Log, fencer Fencer, mesh Mesh, standalone bool, log *slog.
 	s := &Replicator{
 		log: l, fencer: fencer, mesh: mesh, logger: log, stats: &l.stats,
 		wake: make(chan struct{}, 1), applyQueue: make(chan action, defaultReplicationConfig.inFlightMax), serveQueue: make(chan action, serveQueueSize), headQueue: make(chan action, headQueueSize),
-		countQueue: make(chan action, serveQueueSize), changed: make(chan struct{}), countWaiters: map[EntryID][]chan Node{}, warnedPeers: map[string]bool{},
+		countQueue: make(chan action, serveQueueSize), turn: make(chan struct{}, 1), changed: make(chan struct{}), countWaiters: map[EntryID][]chan Node{}, warnedPeers: map[string]bool{},
 	}
 	s.machine = newMachine(l, defaultReplicationConfig, standalone || mesh == nil, l.Fresh(), s.stats)
 	if mesh != nil {

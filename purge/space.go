@@ -7,7 +7,6 @@ package purge
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
 )
 
@@ -78,31 +77,5 @@ func (l *Log) acquireSpace(ctx context.Context, from purgeSource) error {
 			return refusal
 		}
 		<-time.After(spacePollInterval)
-	}
-}
-
-// awaitTransfer delays the response to a large purge until the reachable peers have it, or would be fenced
-// anyway. They fetch it in parts, which takes longer than accepting it, so a long list would outrun them.
-func (s *Replicator) awaitTransfer(ctx context.Context, targets []Target, r *Receipt) {
-	size := 0
-	for i := range targets {
-		size += len(targets[i].Host) + len(targets[i].Name)
-	}
-	if size < partBytes || r.Entry.EntryID == (EntryID{}) { // a repeat of a trimmed purge names no entry
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, defaultReplicationConfig.fenceAfter)
-	defer cancel()
-	for ctx.Err() == nil {
-		s.mu.Lock()
-		changed, states := s.changed, s.machine.peerStates(r.Entry.EntryID, r.Time)
-		s.mu.Unlock()
-		if !slices.ContainsFunc(states, func(n nodeState) bool { return n.state == Pending }) {
-			return
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-		}
 	}
 }
