@@ -9,17 +9,18 @@ import (
 	"time"
 )
 
-// turnTimeout limits how long a large purge waits for the ones before it.
-const turnTimeout = 20 * time.Second
+// Up to turnWaitersMax large purges wait for the ones before them, for up to turnTimeout.
+const turnWaitersMax, turnTimeout = 32, 20 * time.Second
 
-// slowPeerError is an ErrBusy that names the node.
-type slowPeerError struct{ node string }
+// SlowPeerError is an ErrBusy that names the node.
+type SlowPeerError struct{ Node string }
 
-func (e slowPeerError) Error() string {
-	return fmt.Sprintf("node %s is still fetching earlier large purges: try again, with fewer at once", e.node)
+func (e *SlowPeerError) Error() string {
+	return fmt.Sprintf("node %s is still fetching earlier large purges: try again, with fewer at once", e.Node)
 }
 
-func (slowPeerError) Unwrap() error { return ErrBusy }
+// Unwrap returns ErrBusy.
+func (e *SlowPeerError) Unwrap() error { return ErrBusy }
 
 // purgeAtPeersPace is like Log.Purge, but accepts one large purge at a time, and returns when the reachable
 // peers have it or would be fenced anyway.
@@ -37,31 +38,34 @@ func (s *Replicator) purgeAtPeersPace(ctx context.Context, r Request) (Receipt, 
 	defer func() { <-s.turn }()
 	receipt, err := s.log.Purge(ctx, r)
 	if err == nil {
-		s.awaitTransfer(ctx, receipt.Entry.EntryID)
+		s.awaitTransfer(receipt.Entry.EntryID)
 	}
 	return receipt, err
 }
 
 func (s *Replicator) acquireTurn(ctx context.Context) error {
-	select {
-	case s.turn <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-	case <-time.After(turnTimeout):
+	defer s.turnWaiters.Add(-1)
+	if s.turnWaiters.Add(1) <= turnWaitersMax {
+		select {
+		case s.turn <- struct{}{}:
+			return nil
+		case <-ctx.Done():
+		case <-time.After(turnTimeout):
+		}
 	}
 	s.stats.Busy.Add(1)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if node := s.pendingPeer(s.inTransfer); node != "" {
-		return slowPeerError{node}
+		return &SlowPeerError{node}
 	}
 	return ErrBusy
 }
 
-func (s *Replicator) awaitTransfer(ctx context.Context, id EntryID) {
-	ctx, cancel := context.WithTimeout(ctx, defaultReplicationConfig.fenceAfter)
-	defer cancel()
-	for ctx.Err() == nil {
+// awaitTransfer takes no context, because the transfer goes on if the client leaves.
+func (s *Replicator) awaitTransfer(id EntryID) {
+	timeout := time.After(defaultReplicationConfig.fenceAfter)
+	for {
 		s.mu.Lock()
 		s.inTransfer = id
 		changed, node := s.changed, s.pendingPeer(id)
@@ -71,7 +75,8 @@ func (s *Replicator) awaitTransfer(ctx context.Context, id EntryID) {
 		}
 		select {
 		case <-changed:
-		case <-ctx.Done():
+		case <-timeout:
+			return
 		}
 	}
 }

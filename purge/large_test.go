@@ -1,6 +1,7 @@
 package purge
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -95,6 +96,34 @@ func TestTooManyLargePurgesAreRefusedWithTheSlowPeersName(t *testing.T) {
 		if refused == 0 || fences != 0 || purges != clients+1-refused {
 			t.Errorf("%d refusals, %d fences and %d purges at the peer, want refusals, no fence and all other purges", refused, fences, purges)
 		}
+	})
+}
+
+func TestWaitingLargePurgesAreLimited(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := &fakeCluster{nodes: map[string]*fakeMesh{}, isolated: map[string]bool{}, delay: 50 * time.Millisecond}
+		sender, peer := startReplicator(t, h, "sender", newMemFS(1)), startReplicator(t, h, "peer", newMemFS(2))
+		defer sender.stop()
+		defer peer.stop()
+		time.Sleep(2 * time.Second)
+		ctx, leave := context.WithCancel(t.Context())
+		request := largeRequest()
+		var sending sync.WaitGroup
+		for range 1 + turnWaitersMax {
+			sending.Go(func() { _, _ = sender.replicator.Purge(ctx, request) })
+			synctest.Wait()
+		}
+		began := time.Now()
+		if _, err := sender.replicator.Purge(ctx, request); !errors.Is(err, ErrBusy) || time.Since(began) != 0 {
+			t.Errorf("%v after %v, want ErrBusy at once", err, time.Since(began))
+		}
+		leave()
+		synctest.Wait()
+		if len(sender.replicator.turn) == 0 {
+			t.Error("the turn is free after the client left, want it held until the peer has the purge")
+		}
+		sending.Wait()
+		time.Sleep(time.Minute) // for the messages on their way
 	})
 }
 

@@ -18,6 +18,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -74,7 +75,9 @@ type Replicator struct {
 	serveQueue chan action
 	countQueue chan action
 	headQueue  chan action
-	turn       chan struct{} // held by the large purge that peers are fetching
+
+	turn        chan struct{} // held by the large purge that peers are fetching
+	turnWaiters atomic.Int64
 
 	inboxMu     sync.Mutex
 	inbox       []event
