@@ -9,8 +9,9 @@ import (
 	"time"
 )
 
-// Up to turnWaitersMax large purges wait for the ones before them, for up to turnTimeout.
-const turnWaitersMax, turnTimeout = 32, 20 * time.Second
+// Up to turnWaitersMax large purges wait for the ones before them, for up to turnTimeout. That leaves about
+// half of the admin API's concurrent purge requests to small purges.
+const turnWaitersMax, turnTimeout = 8, 20 * time.Second
 
 // SlowPeerError is an ErrBusy that names the node.
 type SlowPeerError struct{ Node string }

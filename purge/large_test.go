@@ -85,6 +85,7 @@ func TestTooManyLargePurgesAreRefusedWithTheSlowPeersName(t *testing.T) {
 					t.Errorf("error %v, want ErrBusy with the peer's name", err)
 				}
 			})
+			synctest.Wait()
 		}
 		began := time.Now()
 		if _, err := sender.replicator.Purge(t.Context(), urlRequest(urlOf(0))); err != nil || time.Since(began) != 0 {
