@@ -1,6 +1,7 @@
 package server
 
 import (
+	"errors"
 	"log/slog"
 	"net"
 	"runtime"
@@ -75,6 +76,25 @@ func TestPacketsReachTheSocketOfTheirConnectionID(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// The kernel would let a second server join the group, and take a share of its clients.
+func TestPortOfAnotherGroupIsRefused(t *testing.T) {
+	setCores(t, 16)
+	taken := occupyUDPPort(t).(*net.UDPConn)
+	for _, udp := range (&Server{log: slog.Default()}).openQUICGroup(listen.Key{}, taken) {
+		defer udp.Close()
+	}
+	if !sharesPort(taken) {
+		t.Fatal("the first socket does not share its port, want a group")
+	}
+	s, err := newServer(t, setup{config: Config{HTTPS: []string{taken.LocalAddr().String()}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := s.Listen(); !errors.Is(err, unix.EADDRINUSE) {
+		t.Errorf("Listen returned %v, want %v", err, unix.EADDRINUSE)
 	}
 }
 
