@@ -66,14 +66,14 @@ func withBoundPort(address string, got net.Addr) string {
 	return net.JoinHostPort(host, strconv.Itoa(int(addressOf(got).Port())))
 }
 
-func (sockets) dial(ctx context.Context, from netip.Addr, to netip.AddrPort) (net.Conn, error) {
+func (s sockets) dial(ctx context.Context, from netip.Addr, to netip.AddrPort) (net.Conn, error) {
 	d := net.Dialer{}
 	// Dial from the listen address, if there is one, so that firewalls recognise this node. An address
 	// of the other IP family would fail.
 	if from.IsValid() && !from.IsUnspecified() && from.Is4() == to.Addr().Is4() {
 		d.LocalAddr = &net.TCPAddr{IP: from.AsSlice()}
 	}
-	return d.DialContext(ctx, "tcp", to.String())
+	return s.registry.Dialer(&d)(ctx, "tcp", to.String())
 }
 
 func (sockets) lookup(ctx context.Context, host string) ([]netip.Addr, error) {

@@ -69,6 +69,9 @@ func (n *node) updateSlowMeasurements() {
 // guardMemory monitors memory use and reacts to shortages until ctx ends.
 func (n *node) guardMemory(ctx context.Context) error {
 	n.updateSlowMeasurements()
+	if n.restarts.sockets.IsSimulated() { // simulated nodes share one heap
+		return nil
+	}
 	low := make(chan struct{}, 1)
 	var reclaiming sync.WaitGroup
 	defer reclaiming.Wait()

@@ -74,7 +74,7 @@ func (n *node) probeListeners(ctx context.Context) (probes []cluster.Probe) {
 		if path, ok := strings.CutPrefix(address, "unix:"); ok {
 			network, address = "unix", path
 		}
-		probes = append(probes, cluster.Probe{Name: name, OK: acceptsConnection(ctx, network, dialAddress(address))})
+		probes = append(probes, cluster.Probe{Name: name, OK: n.acceptsConnection(ctx, network, dialAddress(address))})
 		if i >= len(http) && network == "tcp" && *cfg.Server.HTTP3 {
 			err := probeH3(ctx, dialAddress(address), probeServerName(cfg.Hosts), n.server.SelfProbeAgent())
 			if err != nil && n.state.currentPhase() == phaseServing && n.selfProbes.lastSucceeded("h3 "+address) {
@@ -88,8 +88,8 @@ func (n *node) probeListeners(ctx context.Context) (probes []cluster.Probe) {
 
 // acceptsConnection reports whether a listener accepts a connection. A reset counts as success: the
 // listener is at a limit but still serves other clients, so the node must stay in DNS.
-func acceptsConnection(ctx context.Context, network, address string) bool {
-	c, err := (&net.Dialer{Timeout: selfDialTimeout}).DialContext(ctx, network, address)
+func (n *node) acceptsConnection(ctx context.Context, network, address string) bool {
+	c, err := n.restarts.sockets.Dialer(&net.Dialer{Timeout: selfDialTimeout})(ctx, network, address)
 	if err == nil {
 		c.Close()
 	}

@@ -133,6 +133,9 @@ func (n *node) stopPredecessors() {
 
 // receiveInvalidations applies the invalidations that old processes send with postInvalidation.
 func (n *node) receiveInvalidations(ctx context.Context) error {
+	if n.restarts.sockets.IsSimulated() { // a read from a real socket would stop the simulated clock
+		return nil
+	}
 	return n.restarts.mailbox.Deliver(ctx, func(msg []byte) {
 		n.cache.InvalidateFromPredecessor(cache.Invalidation{Kind: cache.InvalidationKind(msg[0]), Name: string(msg[1:])})
 	})

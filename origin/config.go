@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"edgecdn/internal/listen"
 	"edgecdn/internal/proxyproto"
 	"edgecdn/pool"
 )
@@ -93,6 +94,8 @@ type Config struct {
 	// How long an idle origin connection is kept for reuse, unless the origin announces a shorter time in
 	// Keep-Alive. Default: 90s.
 	IdleTimeout time.Duration `yaml:"idle_timeout"`
+	// Sockets is nil, except on a simulated network.
+	Sockets *listen.Sockets `yaml:"-" json:"-"`
 }
 
 const connectionsMax, longLivedMax = 65536, 10000000

@@ -33,7 +33,7 @@ func (d *dialer) dialTCP(ctx context.Context, client clientConn) (net.Conn, erro
 	netDialer := net.Dialer{Timeout: cfg.DialTimeout, Control: func(_, _ string, raw syscall.RawConn) error {
 		return machine.AdmitOriginSocket(raw, &d.upstream.stats.FilesRefused)
 	}}
-	tcp, err := netDialer.DialContext(ctx, "tcp", d.address)
+	tcp, err := cfg.Sockets.Dialer(&netDialer)(ctx, "tcp", d.address)
 	if err != nil {
 		return nil, err
 	}

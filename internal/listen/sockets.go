@@ -47,6 +47,8 @@ type trackedSocket struct {
 // Sockets holds the sockets that this process has inherited, and tracks those that it uses.
 // A nil *Sockets inherits and tracks nothing.
 type Sockets struct {
+	Simulated Network // if not nil, it replaces the kernel's network
+
 	mu        sync.Mutex
 	inherited map[Key][]int
 	inUse     []trackedSocket
@@ -150,6 +152,11 @@ func (s *Sockets) ListenPacket(key Key, bind func() (net.PacketConn, error)) (ne
 }
 
 func open[T any](s *Sockets, key Key, adopt func(*os.File) (T, error), bind func() (T, error)) (socket T, err error) {
+	if s.IsSimulated() {
+		opened, err := s.Simulated.Open(key)
+		socket, _ = opened.(T)
+		return socket, err
+	}
 	if fd, ok := s.Take(key); ok {
 		file := os.NewFile(uintptr(fd), key.Address)
 		defer file.Close() // adopt makes a duplicate
