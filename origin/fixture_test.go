@@ -164,12 +164,13 @@ func (f *fixture) request(ctx context.Context, method, target string, body io.Re
 }
 
 // originRequest returns a request for the origin "o". r.RemoteAddr may hold the client's address and,
-// after a space, the address that it connected to.
+// after a space, the address that it connected to. Each address has one connection.
 func originRequest(r *http.Request, target string, fields []Field) client.OriginRequest {
 	from := &client.Request{Route: new(route.Route)}
 	remote, local, _ := strings.Cut(r.RemoteAddr, " ")
 	from.Client, _ = netip.ParseAddrPort(remote)
 	from.Local, _ = netip.ParseAddrPort(local)
+	from.Conn = uint64(from.Client.Port())
 	return client.OriginRequest{Request: r, From: from, Origin: "o", Target: target, Fields: fields}
 }
 

@@ -25,8 +25,8 @@ func newH2Client(up *upstream, dialer *dialer, connect func(ctx context.Context,
 	var protocols http.Protocols
 	protocols.SetHTTP2(true)
 	protocols.SetUnencryptedHTTP2(true) // h2c with prior knowledge, for http URLs
-	dial := func(ctx context.Context, serverName string) (c *h2Conn, err error) {
-		c = &h2Conn{serverName: serverName}
+	dial := func(ctx context.Context, key h2Key) (c *h2Conn, err error) {
+		c = &h2Conn{key: key}
 		client := &http.Transport{
 			Protocols:              &protocols,
 			DisableCompression:     true, // pass bodies through unchanged
@@ -40,7 +40,7 @@ func newH2Client(up *upstream, dialer *dialer, connect func(ctx context.Context,
 			},
 		}
 		client.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) {
-			conn, err := connect(ctx, serverName)
+			conn, err := connect(ctx, key.serverName)
 			c.tcp = conn
 			if secure, ok := conn.(*tls.Conn); ok {
 				c.tcp = secure.NetConn()
@@ -53,7 +53,7 @@ func newH2Client(up *upstream, dialer *dialer, connect func(ctx context.Context,
 	}
 	return &h2Client{upstream: up, dialer: dialer, pool: h2Pool{
 		maxConns: up.cfg.Connections, dialTimeout: up.cfg.DialTimeout, dial: dial,
-		dialing: map[string]bool{}, waiters: map[string][]chan struct{}{},
+		dialing: map[h2Key]bool{}, waiters: map[h2Key][]chan struct{}{},
 	}}
 }
 
@@ -98,7 +98,7 @@ func (s *h2Client) openStream(m message) (*http.Response, error) {
 		// net/http does not watch the context while it waits for the client's next bytes.
 		context.AfterFunc(x.ctx, func() { _ = out.Body.Close() })
 	}
-	resp, err := s.useConnection(x, out, m.serverName)
+	resp, err := s.useConnection(x, out, m.h2Key())
 	if err == nil {
 		err = x.handleHeader(resp)
 	}
@@ -116,9 +116,9 @@ func (s *h2Client) openStream(m message) (*http.Response, error) {
 
 // useConnection sends the request on a pooled connection. A request without a body moves to another
 // connection if the endpoint did not process it.
-func (s *h2Client) useConnection(x *h2Stream, out *http.Request, serverName string) (*http.Response, error) {
+func (s *h2Client) useConnection(x *h2Stream, out *http.Request, key h2Key) (*http.Response, error) {
 	for replays := 0; ; replays++ {
-		c, err := s.pool.get(x.ctx, serverName)
+		c, err := s.pool.get(x.ctx, key)
 		if err != nil {
 			closeBody(out)
 			return nil, err
@@ -129,7 +129,7 @@ func (s *h2Client) useConnection(x *h2Stream, out *http.Request, serverName stri
 		}
 		resp, err := c.RoundTrip(out)
 		if err == nil && !c.gotResponse.Swap(true) {
-			s.pool.wakeWaiter(serverName)
+			s.pool.wakeWaiter(key)
 		}
 		if err == nil || replays == replaysMax || !isUnprocessedError(err) || out.Body != nil && out.Body != http.NoBody {
 			return resp, err

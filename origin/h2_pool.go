@@ -2,7 +2,7 @@ package origin
 
 // h2_pool.go keeps the HTTP/2 connections to one endpoint. A connection takes as many requests as the
 // endpoint allows, then another is dialed, up to the limit. Further requests wait in a queue. One
-// connection is dialed at a time, since it may serve all that wait. Each TLS server name has its own
+// connection is dialed at a time, since it may serve all that wait. Each h2Key has its own
 // connections and queue, within the common limit.
 //
 // A large body fills the socket buffers of its connection, and everything else on it waits behind that.
@@ -18,20 +18,26 @@ import (
 	"time"
 )
 
+// h2Key says which requests may share a connection.
+type h2Key struct {
+	serverName string
+	login      uint64 // the client connection that sent NTLM or Negotiate credentials, or 0
+}
+
 // h2Conn is an HTTP/2 connection. While it is new it carries only one request, because the endpoint's
 // stream limit may not be known yet.
 type h2Conn struct {
 	*http.ClientConn
 	tcp            net.Conn // the connection below TLS
-	serverName     string
+	key            h2Key
 	created        time.Time
 	gotResponse    atomic.Bool  // a response has arrived
 	bulkStreams    atomic.Int32 // number of streams with a large body
 	lastingStreams atomic.Int32 // number of streams that count toward Config.Lasting
 }
 
-// serves reports whether c may take new requests for a server name.
-func (c *h2Conn) serves(name string) bool { return c.serverName == name && !hasLeftDNS(c.tcp) }
+// serves reports whether c may take new requests for a key.
+func (c *h2Conn) serves(key h2Key) bool { return c.key == key && !hasLeftDNS(c.tcp) }
 
 const (
 	// newConnPeriod is how long a connection without a response counts as new.
@@ -44,12 +50,12 @@ const (
 
 type h2Pool struct {
 	maxConns    int
-	dial        func(ctx context.Context, serverName string) (*h2Conn, error)
+	dial        func(ctx context.Context, key h2Key) (*h2Conn, error)
 	dialTimeout time.Duration
 
 	mu      sync.Mutex
 	conns   []*h2Conn
-	dialing map[string]bool // by server name
+	dialing map[h2Key]bool
 	retired bool
 
 	cancelSpareDial   context.CancelFunc // cancels the latest dial of a spare connection
@@ -57,8 +63,8 @@ type h2Pool struct {
 
 	// waitersMu is a separate lock, since connections may trigger wakeWaiter while mu is held.
 	waitersMu sync.Mutex
-	waiters   map[string][]chan struct{} // by server name, never empty; each wakes one queued request to try again
-	pollTimer *time.Timer                // nil once the queue has emptied
+	waiters   map[h2Key][]chan struct{} // never empty; each wakes one queued request to try again
+	pollTimer *time.Timer               // nil once the queue has emptied
 }
 
 // waiterPollInterval is how often the first queued request retries: net/http may report only the first
@@ -66,28 +72,28 @@ type h2Pool struct {
 const waiterPollInterval = 5 * time.Millisecond
 
 // get returns a connection with a stream reserved for one request.
-func (p *h2Pool) get(ctx context.Context, name string) (*h2Conn, error) {
-	if c, dial := p.tryReserve(name); c != nil {
+func (p *h2Pool) get(ctx context.Context, key h2Key) (*h2Conn, error) {
+	if c, dial := p.tryReserve(key); c != nil {
 		return c, nil
 	} else if dial {
-		return p.dialAndAdd(ctx, name, false)
+		return p.dialAndAdd(ctx, key, false)
 	}
 	wake := make(chan struct{}, 1)
 	wake <- struct{}{} // a stream may have become free just now
 	p.waitersMu.Lock()
-	p.waiters[name] = append(p.waiters[name], wake)
+	p.waiters[key] = append(p.waiters[key], wake)
 	if p.pollTimer == nil {
 		p.pollTimer = time.AfterFunc(waiterPollInterval, p.poll)
 	}
 	p.waitersMu.Unlock()
 	defer func() {
 		p.waitersMu.Lock()
-		p.waiters[name] = slices.DeleteFunc(p.waiters[name], func(l chan struct{}) bool { return l == wake })
-		if len(p.waiters[name]) == 0 {
-			delete(p.waiters, name)
+		p.waiters[key] = slices.DeleteFunc(p.waiters[key], func(l chan struct{}) bool { return l == wake })
+		if len(p.waiters[key]) == 0 {
+			delete(p.waiters, key)
 		}
 		p.waitersMu.Unlock()
-		p.wakeWaiter(name) // there may be capacity for the next waiter too
+		p.wakeWaiter(key) // there may be capacity for the next waiter too
 	}()
 	for {
 		select {
@@ -95,17 +101,17 @@ func (p *h2Pool) get(ctx context.Context, name string) (*h2Conn, error) {
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
-		if c, dial := p.tryReserve(name); c != nil {
+		if c, dial := p.tryReserve(key); c != nil {
 			return c, nil
 		} else if dial {
-			return p.dialAndAdd(ctx, name, false)
+			return p.dialAndAdd(ctx, key, false)
 		}
 	}
 }
 
 // poll wakes the first waiter, and reschedules itself while the queue is not empty.
 func (p *h2Pool) poll() {
-	p.wakeWaiter("")
+	p.wakeWaiter(h2Key{})
 	p.waitersMu.Lock()
 	defer p.waitersMu.Unlock()
 	if len(p.waiters) == 0 {
@@ -115,12 +121,12 @@ func (p *h2Pool) poll() {
 	p.pollTimer.Reset(waiterPollInterval)
 }
 
-// wakeWaiter makes the first queued request for a server name try again. If there is none, it picks
-// another name at random.
-func (p *h2Pool) wakeWaiter(name string) {
+// wakeWaiter makes the first queued request for a key try again. If there is none, it picks
+// another key at random.
+func (p *h2Pool) wakeWaiter(key h2Key) {
 	p.waitersMu.Lock()
 	defer p.waitersMu.Unlock()
-	queue := p.waiters[name]
+	queue := p.waiters[key]
 	if queue == nil {
 		for _, queue = range p.waiters {
 			break
@@ -136,7 +142,7 @@ func (p *h2Pool) wakeWaiter(name string) {
 
 // tryReserve reserves a stream on a connection, or reports that the caller must dial one. With neither
 // result, the caller must wait.
-func (p *h2Pool) tryReserve(name string) (c *h2Conn, dial bool) {
+func (p *h2Pool) tryReserve(key h2Key) (c *h2Conn, dial bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.conns = slices.DeleteFunc(p.conns, func(c *h2Conn) bool { return c.Err() != nil && c.InFlight() == 0 })
@@ -144,42 +150,42 @@ func (p *h2Pool) tryReserve(name string) (c *h2Conn, dial bool) {
 	for _, bulk := range []bool{false, true} {
 		for _, c := range p.conns {
 			switch {
-			case !c.serves(name):
+			case !c.serves(key):
 			case !bulk && c.bulkStreams.Load() > 0:
 			case !c.gotResponse.Load() && time.Since(c.created) < newConnPeriod && c.InFlight() > 0:
 				settling = true
 			case c.Reserve() == nil:
 				if bulk {
-					p.ensureSpareConnLocked(name)
+					p.ensureSpareConnLocked(key)
 				}
 				return c, false
 			}
 		}
 	}
-	if p.dialing[name] || settling || (p.isFull(name) && !p.evictIdle(name)) {
+	if p.dialing[key] || settling || (p.isFull(key) && !p.evictIdle(key)) {
 		return nil, false
 	}
-	p.dialing[name] = true
+	p.dialing[key] = true
 	return nil, true
 }
 
-// isFull reports whether the limit is reached for a server name. Connections to a former address do not
-// count, nor those that another name's long-lived streams keep open: they could block new requests
+// isFull reports whether the limit is reached for a key. Connections to a former address do not
+// count, nor those that another key's long-lived streams keep open: they could block new requests
 // indefinitely. The caller holds mu.
-func (p *h2Pool) isFull(name string) bool {
+func (p *h2Pool) isFull(key h2Key) bool {
 	n := len(p.dialing)
 	for _, c := range p.conns {
-		if !hasLeftDNS(c.tcp) && (c.serverName == name || c.lastingStreams.Load() == 0) {
+		if !hasLeftDNS(c.tcp) && (c.key == key || c.lastingStreams.Load() == 0) {
 			n++
 		}
 	}
 	return n >= p.maxConns
 }
 
-// evictIdle closes the oldest idle connection of another server name, if there is one. The caller holds mu.
-func (p *h2Pool) evictIdle(name string) bool {
+// evictIdle closes the oldest idle connection of another key, if there is one. The caller holds mu.
+func (p *h2Pool) evictIdle(key h2Key) bool {
 	for i, c := range p.conns {
-		if c.serverName != name && !hasLeftDNS(c.tcp) && c.InFlight() == 0 {
+		if c.key != key && !hasLeftDNS(c.tcp) && c.InFlight() == 0 {
 			p.conns = slices.Delete(p.conns, i, i+1)
 			go c.Close() // it may wait for the peer
 			return true
@@ -189,31 +195,31 @@ func (p *h2Pool) evictIdle(name string) bool {
 }
 
 // ensureSpareConn dials in the background if all connections carry large bodies.
-func (p *h2Pool) ensureSpareConn(name string) {
+func (p *h2Pool) ensureSpareConn(key h2Key) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.ensureSpareConnLocked(name)
+	p.ensureSpareConnLocked(key)
 }
 
-func (p *h2Pool) ensureSpareConnLocked(name string) {
-	free := func(c *h2Conn) bool { return c.serves(name) && c.bulkStreams.Load() == 0 && c.Err() == nil }
-	if p.dialing[name] || p.retired || p.isFull(name) || time.Since(p.spareDialFailedAt) < spareRetryDelay || slices.ContainsFunc(p.conns, free) {
+func (p *h2Pool) ensureSpareConnLocked(key h2Key) {
+	free := func(c *h2Conn) bool { return c.serves(key) && c.bulkStreams.Load() == 0 && c.Err() == nil }
+	if p.dialing[key] || p.retired || p.isFull(key) || time.Since(p.spareDialFailedAt) < spareRetryDelay || slices.ContainsFunc(p.conns, free) {
 		return
 	}
 	ctx, stop := context.WithTimeout(context.Background(), p.dialTimeout)
-	p.dialing[name], p.cancelSpareDial = true, stop
+	p.dialing[key], p.cancelSpareDial = true, stop
 	go func() {
 		defer stop()
-		_, _ = p.dialAndAdd(ctx, name, true) // requests share the other connections meanwhile
+		_, _ = p.dialAndAdd(ctx, key, true) // requests share the other connections meanwhile
 		p.closeUnused()
 	}()
 }
 
 // dialAndAdd dials a connection, and reserves a stream on it unless it is a spare.
-func (p *h2Pool) dialAndAdd(ctx context.Context, name string, spare bool) (*h2Conn, error) {
-	c, err := p.dial(ctx, name)
+func (p *h2Pool) dialAndAdd(ctx context.Context, key h2Key, spare bool) (*h2Conn, error) {
+	c, err := p.dial(ctx, key)
 	p.mu.Lock()
-	delete(p.dialing, name)
+	delete(p.dialing, key)
 	if err == nil {
 		c.created = time.Now()
 		p.conns = append(p.conns, c)
@@ -225,17 +231,17 @@ func (p *h2Pool) dialAndAdd(ctx context.Context, name string, spare bool) (*h2Co
 	}
 	p.mu.Unlock()
 	if c.ClientConn != nil {
-		c.SetStateHook(func(*http.ClientConn) { p.onStateChange(name) })
+		c.SetStateHook(func(*http.ClientConn) { p.onStateChange(key) })
 	}
-	p.wakeWaiter(name)
+	p.wakeWaiter(key)
 	return c, err
 }
 
 // onStateChange is called by net/http when a connection gains capacity or closes.
-func (p *h2Pool) onStateChange(name string) {
+func (p *h2Pool) onStateChange(key h2Key) {
 	go func() { // the caller may be tryReserve, which holds mu
 		p.closeUnused()
-		p.wakeWaiter(name)
+		p.wakeWaiter(key)
 	}()
 }
 

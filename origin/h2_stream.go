@@ -214,7 +214,7 @@ func (x *h2Stream) markBulkTransfer() {
 	}
 	x.mu.Unlock()
 	if begins {
-		x.client.pool.ensureSpareConn(x.conn.serverName)
+		x.client.pool.ensureSpareConn(x.conn.key)
 	}
 }
 

@@ -2,19 +2,19 @@ package origin
 
 // login.go isolates connections on which a client logs in. NTLM and Negotiate authenticate a
 // connection, not a request, so the origin would take the connection's next user for that client (RFC
-// 4559 6). From the first challenge on, the connection is pinned to the client. After the login, its
-// responses are marked private.
+// 4559 6). From the first challenge on, the connection is pinned to the client's connection. After
+// the login, its responses are marked private.
 
 import (
-	httpmessage "edgecdn/message"
-
 	"strings"
 	"sync"
 	"time"
+
+	client "edgecdn/message"
 )
 
-// pinnedIdleTimeout limits how long a pinned connection stays idle, because another client may later
-// get the same address and port.
+// pinnedIdleTimeout limits how long a pinned connection stays idle. No other client can use it, and
+// its own may have left.
 const pinnedIdleTimeout = 15 * time.Second
 
 // isConnectionAuth reports whether a challenge or credentials use a scheme that authenticates the
@@ -75,6 +75,19 @@ func (c *h1Conn) endsWithLogin() bool {
 	return c.pinnedToClient && (!c.owner.isKnown() || (c.owner.proxiedLogin && c.loggedIn))
 }
 
+// h2Key returns the key of the HTTP/2 connections that may carry m. Credentials get here only if HTTP/1.1
+// is ruled out. Their connection serves only further credentials from the same client connection, and
+// behind a proxy nothing more.
+func (m *message) h2Key() h2Key {
+	switch {
+	case !hasConnectionCredentials(m.Fields):
+		return h2Key{serverName: m.serverName}
+	case m.client.proxiedLogin || !m.client.isKnown():
+		return h2Key{m.serverName, client.NewConnID()}
+	}
+	return h2Key{m.serverName, m.client.number}
+}
+
 // markPrivate changes response headers so that no shared cache stores the response.
 func markPrivate(fields []Field) []Field {
 	kept := fields[:0]
@@ -83,7 +96,7 @@ func markPrivate(fields []Field) []Field {
 			kept = append(kept, f)
 		}
 	}
-	return append(kept, Field{"cache-control", "private"}, Field{"cache-control", httpmessage.LoginDirective})
+	return append(kept, Field{"cache-control", "private"}, Field{"cache-control", client.LoginDirective})
 }
 
 // loginTable records the endpoint at which each client is logging in or has logged in, because the

@@ -3,16 +3,20 @@ package origin
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
+
+	client "edgecdn/message"
 )
 
 // connectionAuthOrigin starts an origin that authenticates connections, in two steps with NTLM or in
@@ -113,22 +117,22 @@ func TestLoginsAreNotShared(t *testing.T) {
 // Behind a proxy, nothing tells visitors with one address apart, so a login serves only its own request.
 func TestLoginsThroughAProxyAreNotShared(t *testing.T) {
 	for name, test := range map[string]struct {
-		client     string
-		proxyPorts []uint16
+		client string
+		conns  []uint64
 	}{
-		"forwarded address":    {"192.0.2.1:0", []uint16{1000, 1001}},
-		"Unix socket":          {"192.0.2.1:0", []uint16{0}},
-		"no forwarded address": {"10.0.0.1:1000", []uint16{1000}},
+		"forwarded address":    {"192.0.2.1:0", []uint64{1000, 1001}},
+		"another node":         {"192.0.2.1:1000", []uint64{0}},
+		"no forwarded address": {"10.0.0.1:1000", []uint64{1000}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t, connectionAuthOrigin(t, "NTLM"))
 			wantUser := func(step, user string, fields ...Field) {
 				t.Helper()
-				for _, port := range test.proxyPorts { // the logins are interleaved
+				for _, conn := range test.conns { // the logins are interleaved
 					r := f.request(t.Context(), "GET", "/", nil)
 					r.RemoteAddr = test.client
 					q := originRequest(r, "/mail", fields)
-					q.From.ProxyPort = port
+					q.From.Conn, q.From.ViaTrustedProxy = conn, conn != 0
 					resp, _, err := f.Forward(q)
 					if err != nil {
 						t.Fatal(err)
@@ -145,6 +149,81 @@ func TestLoginsThroughAProxyAreNotShared(t *testing.T) {
 			wantUser("another visitor's first step", "", hello)
 			wantUser("login for a forbidden page", "", ann, Field{"denied", "1"})
 			wantUser("another visitor after the forbidden page", "")
+		})
+	}
+}
+
+// rememberingOrigin starts an origin that authenticates connections in one step, in both versions of
+// HTTP. It responds with the user's name and the version.
+func rememberingOrigin(t *testing.T, secure bool) Config {
+	var users sync.Map // by connection
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if name, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Negotiate "); ok {
+			users.LoadOrStore(r.RemoteAddr, name)
+		}
+		user, _ := users.Load(r.RemoteAddr)
+		fmt.Fprint(w, user, " over ", r.ProtoMajor)
+	}))
+	t.Cleanup(server.Close)
+	if secure {
+		server.TLS = &tls.Config{NextProtos: []string{protocolH2, protocolH1}}
+		server.StartTLS()
+		return Config{URL: server.URL, CA: writeCAFile(t, server)}
+	}
+	server.Config.Protocols = new(http.Protocols)
+	server.Config.Protocols.SetHTTP1(true)
+	server.Config.Protocols.SetUnencryptedHTTP2(true)
+	server.Start()
+	return Config{URL: server.URL}
+}
+
+// All visitors here have the same address and port, as when a NAT reuses them.
+func TestLoginBelongsToOneClientConnection(t *testing.T) {
+	for name, test := range map[string]struct {
+		secure, grpc            bool
+		protocol                string
+		guest, login, afterward string
+	}{
+		"HTTP/1.1":          {guest: "<nil> over 1", login: " over 1", afterward: "ann over 1"},
+		"negotiated HTTP/2": {secure: true, guest: "<nil> over 2", login: " over 1", afterward: "ann over 1"},
+		"forced HTTP/2":     {secure: true, protocol: protocolH2, guest: "<nil> over 2", login: " over 2", afterward: "<nil> over 2"},
+		"gRPC without TLS":  {grpc: true, guest: "<nil> over 2", login: " over 2", afterward: "<nil> over 2"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			cfg := rememberingOrigin(t, test.secure)
+			cfg.Protocol = test.protocol
+			f := newFixture(t, cfg)
+			send := func(conn uint64, proxied bool, user string) string {
+				t.Helper()
+				r := f.request(t.Context(), "POST", "/", nil)
+				r.RemoteAddr = "192.0.2.1:1000"
+				q := originRequest(r, "/mail", nil)
+				q.From.Conn, q.From.ViaTrustedProxy = conn, proxied
+				if user != "" {
+					q.Fields = append(q.Fields, Field{"authorization", "Negotiate " + user})
+				}
+				if test.grpc {
+					q.Fields = append(q.Fields, Field{"content-type", "application/grpc"})
+				}
+				resp, _, err := f.Forward(q)
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer resp.Body.Close()
+				body, _ := io.ReadAll(resp.Body)
+				return string(body)
+			}
+			ann, guest, bob, proxy := client.NewConnID(), client.NewConnID(), client.NewConnID(), client.NewConnID()
+			want(t, "a guest before the login", send(guest, false, ""), test.guest)
+			want(t, "the login", send(ann, false, "ann"), "ann"+test.login)
+			want(t, "the same connection", send(ann, false, ""), test.afterward)
+			want(t, "a guest", send(guest, false, ""), test.guest)
+			want(t, "a request of another node", send(0, false, ""), test.guest)
+			want(t, "another login", send(bob, false, "bob"), "bob"+test.login)
+			for _, user := range []string{"cy", "di"} {
+				want(t, "a login through a proxy", send(proxy, true, user), user+test.login)
+			}
+			want(t, "a guest through that proxy", send(proxy, true, ""), test.guest)
 		})
 	}
 }

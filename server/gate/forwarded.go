@@ -80,15 +80,14 @@ func (p *trustedProxies) trusts(client netip.Addr) bool {
 func (x *Exchange) resolveClient() {
 	req := &x.Request
 	p := x.listener.trustedProxies.Load()
-	x.viaTrustedProxy = p != nil && p.trusts(req.Client.Addr())
-	req.Fields = slices.DeleteFunc(req.Fields, func(f message.Field) bool { return isForgedClientCert(f.Name, x.viaTrustedProxy) })
-	if !x.viaTrustedProxy {
+	req.ViaTrustedProxy = p != nil && p.trusts(req.Client.Addr())
+	req.Fields = slices.DeleteFunc(req.Fields, func(f message.Field) bool { return isForgedClientCert(f.Name, req.ViaTrustedProxy) })
+	if !req.ViaTrustedProxy {
 		// Behind an untrusted proxy, Client is the proxy's address and may not be the sender of a
 		// purge.
 		req.ViaUntrustedProxy = route.IsPurgeMethod(req.Method) && hasProxyHeader(req.Fields)
 		return
 	}
-	req.ProxyPort = req.Client.Port()
 	client, scheme, more, found := p.findClient(req.Fields)
 	if client.IsValid() {
 		req.Client = netip.AddrPortFrom(client, 0)

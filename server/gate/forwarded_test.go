@@ -94,15 +94,15 @@ func TestClientCertNeedsATrustedProxy(t *testing.T) {
 	}
 }
 
-func TestProxyPortIsThatOfATrustedProxy(t *testing.T) {
-	for peer, want := range map[string]uint16{"10.0.0.1:7": 7, "192.0.2.1:7": 0} {
+func TestRequestOfATrustedProxyIsMarked(t *testing.T) {
+	for peer, want := range map[string]bool{"10.0.0.1:7": true, "192.0.2.1:7": false} {
 		g := new(Gate)
 		g.SetForwarded(Forwarded{Trust: []string{"10.0.0.0/8"}})
 		x := &Exchange{listener: &Listener{Gate: g, Scheme: "http"}}
 		x.Request.Client = netip.MustParseAddrPort(peer)
 		x.Request.Fields = []message.Field{{Name: "x-forwarded-for", Value: "192.0.2.2"}}
-		if x.resolveClient(); x.Request.ProxyPort != want {
-			t.Errorf("from %s: port %d, want %d", peer, x.Request.ProxyPort, want)
+		if x.resolveClient(); x.Request.ViaTrustedProxy != want {
+			t.Errorf("from %s: marked %v, want %v", peer, x.Request.ViaTrustedProxy, want)
 		}
 	}
 }

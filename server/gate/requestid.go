@@ -23,7 +23,7 @@ func (x *Exchange) startTrace() {
 
 // ID returns the request ID. An inline hit has one only if a trusted proxy sent it.
 func (x *Exchange) ID() string {
-	if x.Request.Trace != nil || !x.viaTrustedProxy {
+	if x.Request.Trace != nil || !x.Request.ViaTrustedProxy {
 		return x.Request.Trace.ID()
 	}
 	id, _ := x.Request.Field(trace.IDField)
