@@ -10,6 +10,8 @@ import (
 	"net/http"
 	"sync/atomic"
 	"time"
+
+	"edgecdn/relay"
 )
 
 // Values of Config.Protocol.
@@ -35,6 +37,9 @@ type endpoint struct {
 	supportsBothProtocols atomic.Bool    // the endpoint supports HTTP/1.1 as well as HTTP/2
 	h1RefusedAt           time.Time      // guarded by probeLock
 	spareH2Conn           chan spareConn // capacity 1; a probe's connection that negotiated h2 and is still unused
+
+	h1Names      nameTable[time.Time] // when a handshake last selected HTTP/1.1
+	provenFaulty atomic.Bool          // see call.isExcused
 }
 
 // spareConn is a connection on which no HTTP/2 preface has been sent. Servers close such connections
@@ -101,7 +106,8 @@ func (e *endpoint) selectProtocol(m message) (*http.Response, []Field, error) {
 			return nil, nil, markUnsent(err)
 		}
 	}
-	if e.speaksH1.Load() {
+	// It may have been another server name that lacked HTTP/2, so what depends on it goes by its own name.
+	if e.speaksH1.Load() && (!m.needsH2() || e.lacksH2(m.serverName)) {
 		return e.h1.useConnection(m)
 	}
 	if e.fixedProtocol == "" && isLargeUpload(&m) && e.offersH1(r.Context(), m.serverName) {
@@ -112,10 +118,24 @@ func (e *endpoint) selectProtocol(m message) (*http.Response, []Field, error) {
 		h2 = e.grpcClient
 	}
 	resp, err := h2.openStream(m)
-	if errors.Is(err, errNotH2) && (r.Body == nil || r.Body == http.NoBody) {
-		return e.h1.useConnection(m)
+	if !errors.Is(err, errNotH2) {
+		return resp, nil, err
 	}
-	return resp, nil, err
+	if closed, ok := r.Body.(*bodyReader); ok {
+		r.Body = closed.body.reader() // nothing was read
+	}
+	return e.h1.useConnection(m)
+}
+
+// needsH2 reports whether m may be a bidirectional stream, which many servers refuse over HTTP/1.1.
+func (m *message) needsH2() bool {
+	return m.isGRPC || relay.IsStreamType(firstValue(m.Fields, "content-type"))
+}
+
+// lacksH2 reports whether a recent handshake for this server name selected HTTP/1.1.
+func (e *endpoint) lacksH2(serverName string) bool {
+	at, ok := e.h1Names.get(serverName)
+	return ok && time.Since(at) < reprobeInterval
 }
 
 // detectProtocol runs probe unless the endpoint's protocol is already known. Only one request probes at
@@ -160,6 +180,7 @@ func (e *endpoint) probeALPN(ctx context.Context, serverName string) error {
 // the spare HTTP/2 connection.
 func (e *endpoint) adoptConn(c net.Conn, serverName, protocol string) {
 	if protocol != protocolH2 {
+		e.h1Names.put(serverName, time.Now())
 		e.speaksH1.Store(true)
 		e.h1.pool.add(newH1Conn(c, serverName, e.dialer.upstream.stats))
 		return
@@ -191,7 +212,7 @@ func (e *endpoint) dialH1(ctx context.Context, u *h1ConnRequest) (*h1Conn, error
 	return c, nil
 }
 
-// errNotH2 means that an endpoint that used to negotiate HTTP/2 has switched to HTTP/1.1.
+// errNotH2 means that a handshake for the HTTP/2 client selected HTTP/1.1.
 var errNotH2 = errors.New("the origin supports only HTTP/1.1")
 
 // takeSpare returns the spare connection if there is a usable one, else nil.
@@ -214,6 +235,9 @@ func (e *endpoint) dialH2(ctx context.Context, serverName string) (net.Conn, err
 	}
 	if c := e.takeSpare(serverName); c != nil {
 		return c, nil
+	}
+	if e.lacksH2(serverName) { // found out while this request waited
+		return nil, errNotH2
 	}
 	protocols := []string{protocolH2, protocolH1}
 	if e.fixedProtocol != "" {

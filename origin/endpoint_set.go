@@ -12,7 +12,8 @@ type endpointSet struct {
 	mu        sync.Mutex
 	byAddress map[string]*endpoint // nil after retire
 
-	logins loginTable
+	logins   loginTable
+	refusals nameTable[*endpoint] // who last refused a server name, until an endpoint serves it
 }
 
 // get returns the endpoint at address, and creates it if necessary.

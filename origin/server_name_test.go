@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -134,5 +135,152 @@ func TestEventStreamsDoNotStarveOtherNames(t *testing.T) {
 			}
 			eventually(t, "the other names share the limit", func() bool { return f.stats().ConnectionsOpen.Load() <= 4+2 })
 		})
+	}
+}
+
+// siteServer is an endpoint whose handshake depends on the server name. It responds with its own name, the
+// version of HTTP and the request's body.
+type siteServer struct {
+	*httptest.Server
+	handshakes atomic.Int64
+	refuses    atomic.Pointer[func(*tls.ClientHelloInfo) error]
+}
+
+func newSiteServer(t *testing.T, name string, hasH2 func(serverName string) bool) *siteServer {
+	s := &siteServer{Server: httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		fmt.Fprintf(w, "%s over %d: %s", name, r.ProtoMajor, body)
+	}))}
+	s.Config.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)
+	s.TLS = &tls.Config{NextProtos: []string{protocolH2, protocolH1}, GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		s.handshakes.Add(1)
+		config := s.TLS.Clone()
+		if hasH2 == nil || !hasH2(hello.ServerName) {
+			config.NextProtos = []string{protocolH1}
+		}
+		if refuse := s.refuses.Load(); refuse != nil {
+			return config, (*refuse)(hello)
+		}
+		return config, nil
+	}}
+	s.Config.SetKeepAlivesEnabled(hasH2 != nil)
+	s.StartTLS()
+	t.Cleanup(s.Close)
+	return s
+}
+
+func (f *fixture) sendTo(host, contentType string) string {
+	r := f.request(f.t.Context(), "POST", "/", strings.NewReader("body"))
+	r.Host = host + ".example.com"
+	r.Header.Set("Content-Type", contentType)
+	resp, err := f.RoundTrip(r)
+	if err != nil {
+		return err.Error()
+	}
+	defer resp.Body.Close()
+	body, _ := io.ReadAll(resp.Body)
+	return string(body)
+}
+
+func TestStreamsUseTheProtocolOfTheirOwnName(t *testing.T) {
+	for _, contentType := range []string{"application/grpc", "application/connect+proto"} {
+		for _, order := range [][]string{{"api", "blog"}, {"blog", "api"}} {
+			for _, firstType := range []string{"text/plain", contentType} {
+				s := newSiteServer(t, "a", func(name string) bool { return name == "api.example.com" })
+				f := newFixture(t, Config{URL: s.URL, CA: writeCAFile(t, s.Server), ServerName: "{host}"}) // without retries
+				for _, host := range order {
+					if got := f.sendTo(host, firstType); !strings.HasSuffix(got, ": body") {
+						t.Errorf("%s to %s, in the order %v: got %q, want the body echoed", firstType, host, order, got)
+					}
+				}
+				var before int64
+				for range 3 {
+					before = s.handshakes.Load()
+					want(t, "a name with HTTP/2", f.sendTo("api", contentType), "a over 2: body")
+					want(t, "a name without", f.sendTo("blog", contentType), "a over 1: body")
+					want(t, "another name without", f.sendTo("shop", contentType), "a over 1: body")
+				}
+				want(t, "handshakes once all names are known", s.handshakes.Load()-before, 0)
+			}
+		}
+	}
+}
+
+func TestNameThatGainsHTTP2GetsItForGRPC(t *testing.T) {
+	var hasH2 atomic.Bool
+	s := newSiteServer(t, "a", func(string) bool { return hasH2.Load() })
+	f := newFixture(t, Config{URL: s.URL, CA: writeCAFile(t, s.Server), ServerName: "{host}"})
+	want(t, "before", f.sendTo("api", "application/grpc"), "a over 1: body")
+	hasH2.Store(true)
+	f.upstreamOf("o").endpoints.get(s.Listener.Addr().String()).h1Names.put("api.example.com", time.Now().Add(-reprobeInterval))
+	want(t, "a minute later", f.sendTo("api", "application/grpc"), "a over 2: body")
+}
+
+// mainAndStandby returns two endpoints that close each connection. One failure opens a breaker.
+func mainAndStandby(t *testing.T, change func(*Config)) (f *fixture, main, standby *siteServer) {
+	main, standby = newSiteServer(t, "main", nil), newSiteServer(t, "standby", nil)
+	f = newPoolFixture(t, func(cfg *Config) {
+		cfg.URL, cfg.CA, cfg.ServerName = "https://origin.example.com", writeCAFile(t, main.Server), "{host}"
+		cfg.Pool.Breaker.Consecutive, cfg.Pool.Breaker.Open, cfg.Pool.Breaker.OpenMax = 1, time.Hour, time.Hour
+		change(cfg)
+	}, main.Listener.Addr().String(), standby.Listener.Addr().String())
+	want(t, "at first", f.sendTo("shop", ""), "main over 1: body")
+	return f, main, standby
+}
+
+func TestEndpointThatFailsAllHandshakesLeavesRotation(t *testing.T) {
+	for name, refuse := range map[string]func(*tls.ClientHelloInfo) error{
+		"closes": func(hello *tls.ClientHelloInfo) error { return hello.Conn.Close() },
+		"alerts": func(*tls.ClientHelloInfo) error { return io.EOF },
+	} {
+		t.Run(name, func(t *testing.T) {
+			f, main, _ := mainAndStandby(t, func(*Config) {})
+			for i := range 40 { // they must not use up the retry budget
+				if got := f.postTo(fmt.Sprintf("site%d.unknown.test", i), 0); !strings.Contains(got, string(KindCertificate)) {
+					t.Fatalf("an unknown name: got %q, want %s", got, KindCertificate)
+				}
+			}
+			main.refuses.Store(&refuse)
+			before := main.handshakes.Load()
+			for i := range 20 { // no name comes twice
+				want(t, "response", f.sendTo(fmt.Sprint("site", i), ""), "standby over 1: body")
+			}
+			want(t, "attempts at the failed endpoint", main.handshakes.Load()-before, 2)
+		})
+	}
+}
+
+func TestFailedHandshakesCountWithoutRetries(t *testing.T) {
+	f, main, _ := mainAndStandby(t, func(cfg *Config) { cfg.Retries, cfg.Pool.Endpoints[1].Priority = Retries{Off: true}, 0 })
+	main.refuses.Store(new(func(*tls.ClientHelloInfo) error { return io.EOF }))
+	failed := 0
+	for range 20 {
+		if f.sendTo("shop", "") != "standby over 1: body" {
+			failed++
+		}
+	}
+	want(t, "failed requests", failed, 2)
+}
+
+func TestRemovedSiteOpensNoBreaker(t *testing.T) {
+	f, main, standby := mainAndStandby(t, func(*Config) {})
+	refuse := func(hello *tls.ClientHelloInfo) error {
+		if hello.ServerName == "shop.example.com" {
+			return io.EOF
+		}
+		return nil
+	}
+	main.refuses.Store(&refuse)
+	want(t, "removed from one endpoint", f.sendTo("shop", ""), "standby over 1: body")
+	want(t, "another site", f.sendTo("blog", ""), "main over 1: body")
+	standby.refuses.Store(&refuse)
+	for range 20 {
+		if got := f.sendTo("shop", ""); !strings.Contains(got, string(KindAlert)) {
+			t.Fatalf("removed from both: got %q, want %s", got, KindAlert)
+		}
+	}
+	want(t, "another site afterwards", f.sendTo("blog", ""), "main over 1: body")
+	for _, e := range f.state().Endpoints {
+		want(t, "failures of "+e.Address, e.Failures, 0)
 	}
 }

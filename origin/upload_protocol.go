@@ -16,8 +16,8 @@ const (
 	// largeUploadBytesMin is the body size from which a new connection costs fewer round trips than a
 	// 64 KiB window.
 	largeUploadBytesMin = 256 << 10
-	// h1ReprobeInterval is how long we remember that an endpoint speaks only HTTP/2.
-	h1ReprobeInterval = time.Minute
+	// reprobeInterval is how long we remember that a handshake lacked the version that a request prefers.
+	reprobeInterval = time.Minute
 )
 
 // isLargeUpload reports whether a request is better sent over HTTP/1.1.
@@ -56,7 +56,7 @@ func (e *endpoint) offersH1(caller context.Context, serverName string) bool {
 	case <-ctx.Done():
 		return false
 	}
-	if e.supportsBothProtocols.Load() || time.Since(e.h1RefusedAt) < h1ReprobeInterval {
+	if e.supportsBothProtocols.Load() || time.Since(e.h1RefusedAt) < reprobeInterval {
 		return e.supportsBothProtocols.Load()
 	}
 	c, err := e.dialer.dialTLS(ctx, clientConn{}, serverName, protocolH1)
