@@ -101,7 +101,8 @@ func probeURL(_ dice, s *comboSite) {
 		memberA.withForgedHeaders("Forwarded", "X-Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Forwarded-Port", "X-Forwarded-Prefix",
 			"X-Real-Ip", "X-Client-Ip", "True-Client-Ip", "X-Cluster-Client-Ip", "Proxy", "Alt-Used", "Early-Data", "Client-Cert", "Client-Cert-Chain"),
 		memberB.withForgedHeaders("X-Original-Url", "X-Original-Host", "X-Rewrite-Url", "X-Host", "X-Http-Host-Override", "X-Http-Path-Override",
-			"X-Http-Method", "X-Http-Method-Override", "X-Method-Override", "X-Scheme", "X-Url-Scheme", "Front-End-Https", "Proxy-Authorization"))
+			"X-Http-Method", "X-Http-Method-Override", "X-Method-Override", "X-Scheme", "X-Url-Scheme", "Front-End-Https", "Proxy-Authorization",
+			"Surrogate-Capability"))
 }
 
 // probeSharedHost is applied to two sites, which must not share responses with each other.

@@ -29,7 +29,7 @@ func isUntrusted(name string) bool {
 	case "forwarded", "x-real-ip", "x-client-ip", "true-client-ip", "x-original-url", "x-original-host",
 		"x-rewrite-url", "x-host", "x-http-method", "x-http-method-override", "x-method-override",
 		"x-forwarded", "x-http-host-override", "x-http-path-override", "x-scheme", "x-url-scheme", "front-end-https",
-		"x-cluster-client-ip", "proxy", "early-data", "alt-used":
+		"x-cluster-client-ip", "proxy", "early-data", "alt-used", "surrogate-capability":
 		return true
 	}
 	return strings.HasPrefix(name, "x-forwarded-")
