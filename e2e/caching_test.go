@@ -29,7 +29,7 @@ type step struct {
 	cacheStatus, body string
 	// wantHeader has pairs of name and pattern. An empty pattern means that the header must be absent.
 	wantHeader     []string
-	earlyHintsLink string // Link header of a preceding 103
+	earlyHintsLink string // Link header of a preceding 103, except over HTTP/1.1
 	// wantTrailer is the expected value of the X-Check trailer.
 	wantTrailer string
 }
@@ -207,6 +207,10 @@ func (s *step) run(t *testing.T, c *client, target string) string {
 	}
 	a := c.do(t, req.WithContext(httptrace.WithClientTrace(req.Context(), trace)))
 	body, err := a.decodedBody()
+	wantEarly := s.earlyHintsLink
+	if a.ProtoMajor == 1 {
+		wantEarly = ""
+	}
 	switch got := a.Header.Get("Cache-Status"); {
 	case err != nil:
 		return "body: " + err.Error()
@@ -216,8 +220,8 @@ func (s *step) run(t *testing.T, c *client, target string) string {
 		return fmt.Sprintf("Cache-Status %q, want %s", got, s.cacheStatus)
 	case s.body == "CSS" && body != compressibleCSS, s.body != "" && s.body != "CSS" && !matches(s.body, body), (method == "HEAD" || status == 304) && body != "":
 		return fmt.Sprintf("body %.100q, want %.100q", body, s.body)
-	case early != s.earlyHintsLink:
-		return fmt.Sprintf("early hints %q, want %q", early, s.earlyHintsLink)
+	case early != wantEarly:
+		return fmt.Sprintf("early hints %q, want %q", early, wantEarly)
 	case a.Trailer.Get("X-Check") != s.wantTrailer:
 		return fmt.Sprintf("trailers %v, want %q", a.Trailer, s.wantTrailer)
 	}

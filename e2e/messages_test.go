@@ -9,20 +9,26 @@ import (
 	"testing"
 )
 
-// The origin's 1xx responses reach the client over every protocol.
+// The origin's 1xx responses reach the client over every protocol, except a 103 over HTTP/1.1.
 func TestInterimResponses(t *testing.T) {
 	n := startEdge(t, startOrigin(t))
 	for _, protocol := range everyProtocol {
 		c := newClient(t, n, protocol)
-		var seen []string
-		trace := &httptrace.ClientTrace{Got1xxResponse: func(code int, h textproto.MIMEHeader) error {
-			seen = append(seen, fmt.Sprint(code, h["Link"]))
-			return nil
-		}}
-		target := scriptedResponseTarget("early", "Link:</a.css>", "early", "Link:</b.css>", "body", "late", "delay", "50ms")
-		a := c.do(t, c.request(t, "GET", target, nil).WithContext(httptrace.WithClientTrace(context.Background(), trace)))
-		if strings.Join(seen, " ") != "103 [</a.css> </b.css>]" || a.StatusCode != 200 || a.body != "late" || a.Header.Get("Link") != "" {
-			t.Errorf("%s: 1xx %q, then %s %q, Link %q", protocol, seen, a.Status, a.body, a.Header.Get("Link"))
+		for _, status := range []string{"102", "103"} {
+			var seen []string
+			trace := &httptrace.ClientTrace{Got1xxResponse: func(code int, h textproto.MIMEHeader) error {
+				seen = append(seen, fmt.Sprint(code, h["Link"]))
+				return nil
+			}}
+			target := scriptedResponseTarget("early_status", status, "early", "Link:</a.css>", "early", "Link:</b.css>", "body", "late", "delay", "50ms")
+			a := c.do(t, c.request(t, "GET", target, nil).WithContext(httptrace.WithClientTrace(context.Background(), trace)))
+			want := status + " [</a.css> </b.css>]"
+			if status == "103" && a.ProtoMajor == 1 {
+				want = ""
+			}
+			if strings.Join(seen, " ") != want || a.StatusCode != 200 || a.body != "late" || a.Header.Get("Link") != "" {
+				t.Errorf("%s: 1xx %q, then %s %q, Link %q; want %q, then the page without Link", protocol, seen, a.Status, a.body, a.Header.Get("Link"), want)
+			}
 		}
 	}
 }

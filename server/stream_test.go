@@ -118,6 +118,7 @@ func TestTrailers(t *testing.T) {
 	})
 }
 
+// Only HTTP/2 and HTTP/3 clients get a 103, because many others take it for the final response.
 func TestEarlyHints(t *testing.T) {
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Link", "</style.css>; rel=preload")
@@ -135,8 +136,12 @@ func TestEarlyHints(t *testing.T) {
 			},
 		}))
 		resp, _ := c.do(t, r)
-		if resp.StatusCode != 202 || len(early) != 1 || early[0] != "103 </style.css>; rel=preload" {
-			t.Errorf("%s after %q", resp.Status, early)
+		want := "[103 </style.css>; rel=preload]"
+		if resp.ProtoMajor == 1 {
+			want = "[]"
+		}
+		if resp.StatusCode != 202 || fmt.Sprint(early) != want {
+			t.Errorf("%s after %q, want 202 after %s", resp.Status, early, want)
 		}
 	})
 }

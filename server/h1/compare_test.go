@@ -236,6 +236,9 @@ func formatHeader(h http.Header) string {
 
 // normalize removes the intended differences between net/http and the engine from an observation.
 func normalize(name, request string, s observation) observation {
+	if name == "early hints" {
+		s.interimResponses = nil // TestEarlyHints in package server checks that the engine sends none
+	}
 	if strings.Contains(request, "HTTP/1.0") {
 		s.interimResponses = nil // never sent to HTTP/1.0
 		if s.bodyErr == "" && name == "abort in the middle" {

@@ -130,8 +130,8 @@ func (s *stream) Trailers() []message.Field {
 func (s *stream) SendInformational(status int, fields []message.Field) error {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
-	if s.http10 || s.wroteHeader {
-		return nil // RFC 9110 15.2
+	if s.http10 || s.wroteHeader || status == http.StatusEarlyHints {
+		return nil // RFC 9110 15.2; many HTTP/1.1 clients take a 103 for the final response (RFC 8297 3)
 	}
 	if status == http.StatusContinue {
 		s.expectsContinue.Store(false)
