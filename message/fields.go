@@ -136,10 +136,10 @@ func IsServerError(status int) bool {
 	return status == 500 || status == 502 || status == 503 || status == 504
 }
 
-// IsUnsafe reports whether a method may change state at the origin (RFC 9110 9.2.1).
+// IsUnsafe reports whether a method may change state at the origin (RFC 9110 9.2.1). QUERY is a GET with a body.
 func IsUnsafe(method string) bool {
 	switch method {
-	case http.MethodGet, http.MethodHead, http.MethodOptions, http.MethodTrace:
+	case http.MethodGet, http.MethodHead, http.MethodOptions, http.MethodTrace, "QUERY":
 		return false
 	}
 	return true
