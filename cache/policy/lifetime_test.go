@@ -30,6 +30,7 @@ func TestTTLAndItsSource(t *testing.T) {
 		{plain, "cdn-cache-control: max-age|expires: @9", 0, "default"},
 		{plain, "last-modified: @-2000", 200, "10%"},
 		{plain, "last-modified: @-9000000", 86400, "10%"},
+		{plain, "last-modified: @-9000000|cc: no-cache", 0, "default"},
 		{plain, "last-modified: @-2000|content-type: text/html", 120, "for a document"},
 		{plain, "last-modified: @-2000|content-type: application/rss+xml", 120, "for a document"},
 		{plain, "last-modified: @-2000|content-type: application/json", 120, "for a document"},

@@ -21,17 +21,15 @@ func (p *Response) Validators() []message.Field {
 	return fields
 }
 
-// NotModifiedMatches reports whether a 304 refers to p (RFC 9111 4.3.4): its strong validator, or else
-// its weak one, must match. A 304 without validators also confirms p, since the request was only about
-// p.
+// NotModifiedMatches reports whether a 304 refers to p (RFC 9111 4.3.4): its ETag, or else its
+// Last-Modified, must match. The request was only about p, so a 304 without validators confirms it too, and
+// ETags are compared weakly: nginx sends W/"a" with a compressed body, but "a" with the 304 for it.
 func NotModifiedMatches(fields []message.Field, p *Response) bool {
 	tag, _ := message.Get(fields, "etag")
 	value, hasModified := message.Get(fields, "last-modified")
 	modified, valid := message.ParseDate(value)
 	dated := valid && modified.Unix() == p.lastModified
 	switch {
-	case validETag(tag) && p.etag != "" && !strings.HasPrefix(tag, "W/"):
-		return tag == p.etag
 	case validETag(tag) && p.etag != "":
 		return strings.TrimPrefix(tag, "W/") == strings.TrimPrefix(p.etag, "W/")
 	case validETag(tag) && !strings.HasPrefix(tag, "W/"):
