@@ -54,8 +54,9 @@ const spareConnLifetime = 5 * time.Second
 
 // newEndpoint returns the endpoint at address. It opens no connection.
 func newEndpoint(up *upstream, address string) *endpoint {
+	name := up.pool.Name(address)
 	e := &endpoint{
-		dialer: &dialer{upstream: up, address: address, dns: newDNSWatch(address)}, fixedProtocol: up.cfg.Protocol,
+		dialer: &dialer{upstream: up, address: address, name: name, dns: newDNSWatch(name)}, fixedProtocol: up.cfg.Protocol,
 		probeLock: make(chan struct{}, 1), spareH2Conn: make(chan spareConn, 1),
 	}
 	if e.fixedProtocol == "" && (up.baseURL.Scheme == "http" || up.cfg.ProxyProtocol != "") {

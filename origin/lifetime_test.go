@@ -76,12 +76,13 @@ func TestConnectionIsNotReusedAfterItsAddressLeftDNS(t *testing.T) {
 		}
 		f := newFixture(t, cfg)
 		first := f.echo("/_origin/echo").Remote
+		want(t, "lookups by the pool", (*f.upstreams.Load())["o"].pool.Stats().Resolutions.Load(), 1)
 		watch := (*f.upstreams.Load())["o"].endpoints.get(address).dialer.dns
 		resolveTo := func(answers ...string) {
 			for _, answer := range answers {
 				watch.mu.Lock()
 				watch.timer.Stop()
-				watch.lookup = func(context.Context, string, string) ([]netip.Addr, error) {
+				watch.lookup = func(context.Context, bool) ([]netip.Addr, error) {
 					a, err := netip.ParseAddr(answer)
 					return []netip.Addr{a}, err
 				}
@@ -115,11 +116,12 @@ type loopbackConn struct{ net.Conn }
 func (loopbackConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)} }
 
 func TestNameIsResolvedOnlyWhileItHasConnections(t *testing.T) {
-	want(t, "watch of an IP address", newDNSWatch("[::1]:80"), nil)
+	p := new(pool.Pool)
+	want(t, "watch of an IP address", newDNSWatch(p.Name("[::1]:80")), nil)
 	synctest.Test(t, func(t *testing.T) {
-		w, lookups := newDNSWatch("app.test:80"), make(chan string, 1000)
-		w.lookup = func(_ context.Context, _, name string) ([]netip.Addr, error) {
-			lookups <- name
+		w, lookups := newDNSWatch(p.Name("app.test:80")), make(chan bool, 1000)
+		w.lookup = func(_ context.Context, strict bool) ([]netip.Addr, error) {
+			lookups <- strict
 			return []netip.Addr{netip.MustParseAddr("127.0.0.3")}, nil
 		}
 		for round := range 2 {
@@ -131,6 +133,25 @@ func TestNameIsResolvedOnlyWhileItHasConnections(t *testing.T) {
 			sleep(time.Hour)
 			want(t, "lookups", len(lookups), 3*(round+1))
 		}
-		want(t, "name", <-lookups, "app.test")
+		want(t, "the lookup is strict", <-lookups, true)
+	})
+}
+
+func (loopbackConn) Read(b []byte) (int, error) { return len(b), nil }
+
+func TestBusyConnectionKeepsItsAddressKnown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, worked := newDNSWatch(new(pool.Pool).Name("app.test:80")), make(chan netip.Addr, 1000)
+		w.lookup = func(context.Context, bool) ([]netip.Addr, error) { return nil, io.EOF }
+		w.worked = func(a netip.Addr) { worked <- a }
+		c := &countingConn{Conn: loopbackConn{}, stats: new(Stats)}
+		w.add(c)
+		defer w.remove(c)
+		c.Read(make([]byte, 1))
+		sleep(time.Hour)
+		if len(worked) != 1 {
+			t.Fatalf("%d reports, want 1: an idle connection proves nothing", len(worked))
+		}
+		want(t, "address", <-worked, netip.MustParseAddr("127.0.0.2"))
 	})
 }

@@ -12,6 +12,7 @@ import (
 // endpoint is the state of one address. All fields but address are guarded by Pool.mu.
 type endpoint struct {
 	address             string
+	name                *Name
 	spec                Endpoint
 	discovered          bool // found through DNS
 	inflight            int

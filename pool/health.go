@@ -89,6 +89,9 @@ func (p *Pool) runProbes(ctx context.Context, e *endpoint) {
 		p.mu.Lock()
 		probe := p.cfg.Probe.withHealth(h)
 		p.mu.Unlock()
+		if probe.Dial == nil {
+			probe.Dial = e.name.Dialer(new(net.Dialer).DialContext, h.Timeout)
+		}
 		start, address := time.Now(), e.address
 		if host, port := splitHostPort(address); h.Port != 0 && port != strconv.Itoa(h.Port) {
 			address = net.JoinHostPort(host, strconv.Itoa(h.Port))

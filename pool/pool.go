@@ -153,7 +153,7 @@ func (p *Pool) rebuildEndpoints(slowStart bool) (gone []string) {
 		}
 		e := old[spec.Address]
 		if e == nil {
-			e = &endpoint{address: spec.Address, healthy: true, healthChangedAt: now, generation: p.generation}
+			e = &endpoint{address: spec.Address, name: p.newName(spec.Address), healthy: true, healthChangedAt: now, generation: p.generation}
 			if slowStart {
 				e.slowStartBegan = now
 			}

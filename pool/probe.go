@@ -136,8 +136,8 @@ func (p *Probe) checkPayload(ctx context.Context, address string) error {
 
 func (p *Probe) checkHTTP(ctx context.Context, address string) error {
 	client := &http.Transport{
-		DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) {
-			return p.open(ctx, network, address)
+		DialContext: func(_ context.Context, network, _ string) (net.Conn, error) {
+			return p.open(ctx, network, address) // the transport's context has no deadline
 		},
 		TLSClientConfig:        p.TLS.Clone(),
 		DisableKeepAlives:      true, // a new connection tests more than a reused one

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-const resolveInterval, resolveTimeout = 10 * time.Second, 5 * time.Second
+const resolveInterval = 10 * time.Second
 
 var errUnresolved = errors.New("the endpoint's name has not been resolved")
 
@@ -41,8 +41,8 @@ func (r *resolver) refresh() {
 	}
 }
 
-// resolveEndpoints refreshes the resolver until ctx ends. A name keeps its last address while lookups
-// fail.
+// resolveEndpoints refreshes the resolver until ctx ends. A name keeps its last address for as long as
+// lookups fail, because UDP may never show whether an address works.
 func (s *stream) resolveEndpoints(ctx context.Context) {
 	for {
 		select {
@@ -56,7 +56,7 @@ func (s *stream) resolveEndpoints(ctx context.Context) {
 		}
 		known := map[string]netip.AddrPort{}
 		for _, e := range s.pool.State().Endpoints {
-			address, err := resolve(ctx, e.Address)
+			address, err := s.resolve(ctx, e.Address)
 			if err != nil && ctx.Err() == nil {
 				s.warn("stream: cannot resolve an endpoint", "endpoint", e.Address, "err", err)
 				address, _ = s.resolver.lookup(e.Address)
@@ -68,17 +68,14 @@ func (s *stream) resolveEndpoints(ctx context.Context) {
 }
 
 // resolve returns the lowest address of host:port, which is IPv4 if there is one.
-func resolve(ctx context.Context, endpoint string) (netip.AddrPort, error) {
+func (s *stream) resolve(ctx context.Context, endpoint string) (netip.AddrPort, error) {
 	if address, err := netip.ParseAddrPort(endpoint); err == nil {
 		return unmap(address), nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
-	defer cancel()
-	host, port, _ := net.SplitHostPort(endpoint) // the pool's addresses always have a port
-	all, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+	_, port, _ := net.SplitHostPort(endpoint)            // the pool's addresses always have a port
+	all, err := s.pool.Name(endpoint).Lookup(ctx, false) // limited by the resolver's own timeouts
 	if err != nil {
 		return netip.AddrPort{}, err
 	}
-	lowest := slices.MinFunc(all, func(a, b netip.Addr) int { return a.Unmap().Compare(b.Unmap()) })
-	return netip.ParseAddrPort(net.JoinHostPort(lowest.Unmap().String(), port))
+	return netip.ParseAddrPort(net.JoinHostPort(slices.MinFunc(all, netip.Addr.Compare).String(), port))
 }

@@ -172,7 +172,7 @@ func (c replayConn) Read(p []byte) (int, error) { return c.reader.Read(p) }
 // dial connects to an endpoint, and sends the PROXY header and the bytes already read from the client.
 func (t *tcpSession) dial(cfg *settings, endpoint string, read []byte) error {
 	dialer := net.Dialer{Timeout: cfg.DialTimeout, KeepAlive: -1, Control: rejectReservedFD}
-	conn, err := dialer.DialContext(t.stream.proxy.ctx, "tcp", endpoint)
+	conn, err := t.lease.Name().Dialer(dialer.DialContext, cfg.DialTimeout)(t.stream.proxy.ctx, "tcp", endpoint)
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,201 @@
+package pool
+
+// name.go resolves the name of an endpoint, for requests, health checks and streams alike. Every dial
+// asks DNS. The last answer is used only if that lookup is slow or fails.
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"edgecdn/internal/listen"
+)
+
+const (
+	// lookupPatience is the age at which a lookup is slow. A short timeout reduces it to a quarter of itself.
+	lookupPatience = time.Second
+	// addressLifetime is how long an address is kept after it was in an answer or worked. It is short
+	// because another site's container may get the address.
+	addressLifetime = 5 * time.Minute
+)
+
+// Name is the host name of an endpoint, with its last known addresses. It is nil for an IP address.
+type Name struct {
+	pool    *Pool
+	host    string
+	resolve func(ctx context.Context, host string, strict bool) ([]netip.Addr, error)
+
+	mu      sync.Mutex
+	known   []knownAddress // the last answer, without the addresses that have since failed
+	pending *lookup
+	failing bool // the last lookup failed
+}
+
+type knownAddress struct {
+	addr   netip.Addr
+	goodAt time.Time
+}
+
+// lookup is shared by all dials that start while it runs. It outlives them, because the resolver takes
+// 5 s to skip a silent name server.
+type lookup struct {
+	started time.Time
+	done    chan struct{} // closed once found and err are set
+	found   []netip.Addr
+	err     error
+}
+
+func (p *Pool) newName(address string) *Name {
+	host, _ := splitHostPort(address)
+	if _, err := netip.ParseAddr(host); err == nil {
+		return nil
+	}
+	return &Name{pool: p, host: host, resolve: resolveHost}
+}
+
+// Name returns the name in an endpoint's address. The endpoint may have left the pool.
+func (p *Pool) Name(address string) *Name {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if i := slices.IndexFunc(p.endpoints, func(e *endpoint) bool { return e.address == address }); i >= 0 {
+		return p.endpoints[i].name
+	}
+	return p.newName(address)
+}
+
+// Name returns the name of the endpoint.
+func (l *Lease) Name() *Name { return l.endpoint.name }
+
+// resolveHost asks the system's resolver. A strict lookup fails if any of its queries does.
+func resolveHost(ctx context.Context, host string, strict bool) (found []netip.Addr, err error) {
+	ips, err := (&net.Resolver{StrictErrors: strict}).LookupIPAddr(ctx, host) // LookupNetIP drops zones
+	for _, ip := range ips {
+		addr, _ := netip.AddrFromSlice(ip.IP)
+		found = append(found, addr.Unmap().WithZone(ip.Zone))
+	}
+	return found, err
+}
+
+func isNotFound(err error) bool {
+	e, ok := errors.AsType[*net.DNSError](err)
+	return ok && e.IsNotFound
+}
+
+// Lookup asks DNS, and remembers the answer. Only a strict lookup is sure to return all addresses.
+func (n *Name) Lookup(ctx context.Context, strict bool) ([]netip.Addr, error) {
+	found, err := n.resolve(ctx, n.host, strict)
+	if !strict && isNotFound(err) && len(n.lastKnown()) > 0 {
+		found, err = n.resolve(ctx, n.host, true) // "not found" may hide a failure of the query that matters
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if err == nil || isNotFound(err) {
+		n.known = nil
+		for _, addr := range found {
+			n.known = append(n.known, knownAddress{addr, time.Now()})
+		}
+	}
+	return found, err
+}
+
+func (n *Name) startLookup() *lookup {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.pending == nil {
+		n.pending = &lookup{started: time.Now(), done: make(chan struct{})}
+		go n.run(n.pending)
+	}
+	return n.pending
+}
+
+func (n *Name) run(l *lookup) {
+	defer close(l.done)
+	l.found, l.err = n.Lookup(context.Background(), false) // limited by the resolver's own timeouts
+	n.mu.Lock()
+	wasFailing := n.failing
+	n.pending, n.failing = nil, l.err != nil
+	n.mu.Unlock()
+	if l.err == nil {
+		n.pool.stats.Resolutions.Add(1)
+	} else if n.pool.stats.ResolutionsFailed.Add(1); !wasFailing {
+		n.pool.log.Warn("pool: DNS lookup failed", "name", n.host, "err", l.err)
+	}
+}
+
+func (n *Name) lastKnown() (addresses []netip.Addr) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.known = slices.DeleteFunc(n.known, func(k knownAddress) bool { return time.Since(k.goodAt) >= addressLifetime })
+	for _, k := range n.known {
+		addresses = append(addresses, k.addr)
+	}
+	return addresses
+}
+
+// Worked restarts the lifetime of addr, if it is still known.
+func (n *Name) Worked(addr netip.Addr) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if i := slices.IndexFunc(n.known, func(k knownAddress) bool { return k.addr == addr }); i >= 0 {
+		n.known[i].goodAt = time.Now()
+	}
+}
+
+func (n *Name) forget(addr netip.Addr) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.known = slices.DeleteFunc(n.known, func(k knownAddress) bool { return k.addr == addr })
+}
+
+// Dialer returns a function that resolves the name and calls dial with its addresses, all within timeout.
+func (n *Name) Dialer(dial listen.DialFunc, timeout time.Duration) listen.DialFunc {
+	if n == nil {
+		return dial
+	}
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		_, port := splitHostPort(address)
+		return n.connect(ctx, network, min(lookupPatience, timeout/4), func(ctx context.Context, addr netip.Addr) (net.Conn, error) {
+			conn, err := dial(ctx, network, net.JoinHostPort(addr.String(), port))
+			switch {
+			case err == nil && network == "tcp": // a UDP dial proves nothing
+				n.Worked(addr)
+			case err != nil && ctx.Err() != context.Canceled && !IsLocalExhaustion(err):
+				n.forget(addr)
+			}
+			return conn, err
+		})
+	}
+}
+
+// connect dials the addresses of a new lookup. If that is slow or fails, it first tries the last known ones.
+func (n *Name) connect(ctx context.Context, network string, patience time.Duration, dial addressDialer) (conn net.Conn, err error) {
+	l := n.startLookup()
+	for slow := time.After(patience - time.Since(l.started)); ; {
+		select {
+		case <-slow:
+			if known := n.lastKnown(); len(known) > 0 {
+				if conn, err = dial.race(ctx, known); err == nil || ctx.Err() != nil {
+					return conn, err
+				}
+			}
+		case <-l.done:
+			found := l.found
+			if l.err != nil {
+				found = n.lastKnown()
+			}
+			if len(found) == 0 {
+				return nil, &net.OpError{Op: "dial", Net: network, Err: l.err}
+			}
+			return dial.race(ctx, found)
+		case <-ctx.Done():
+			timeout := ctx.Err() == context.DeadlineExceeded
+			return nil, &net.OpError{Op: "dial", Net: network, Err: &net.DNSError{Err: "no answer in time", Name: n.host, IsTimeout: timeout, UnwrapErr: ctx.Err()}}
+		}
+	}
+}

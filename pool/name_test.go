@@ -1,0 +1,252 @@
+package pool
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/netip"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+var (
+	errServerFailure = &net.DNSError{Err: "server misbehaving", IsTemporary: true}
+	errNoSuchHost    = &net.DNSError{Err: "no such host", IsNotFound: true}
+)
+
+// namedWorld is a resolver and a network for one name.
+type namedWorld struct {
+	*testing.T
+	name *Name
+
+	mu        sync.Mutex
+	answer    string // addresses, separated by spaces
+	err       error
+	strictErr error // replaces err in strict lookups
+	delay     time.Duration
+	lookups   int
+	faults    map[string]error // by address; with context.DeadlineExceeded, the address drops packets
+}
+
+type connTo struct {
+	net.Conn
+	host string
+}
+
+func (connTo) Close() error { return nil }
+
+func inNamedWorld(t *testing.T, name string, test func(w *namedWorld)) {
+	t.Run(name, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
+			p, err := New(Config{Endpoints: []Endpoint{{Address: "app.test:80"}}}, nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			w := &namedWorld{T: t, name: p.Name("app.test:80"), answer: "192.0.2.1", faults: map[string]error{}}
+			w.name.resolve = w.resolve
+			test(w)
+			<-time.After(time.Minute) // lookups outlive their dials
+		})
+	})
+}
+
+func (w *namedWorld) dns(answer string, err error, delay time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.answer, w.err, w.delay = answer, err, delay
+}
+
+func (w *namedWorld) resolve(_ context.Context, _ string, strict bool) (found []netip.Addr, err error) {
+	w.mu.Lock()
+	w.lookups++
+	for a := range strings.FieldsSeq(w.answer) {
+		found = append(found, netip.MustParseAddr(a))
+	}
+	if err = w.err; strict && w.strictErr != nil {
+		err = w.strictErr
+	}
+	delay := w.delay
+	w.mu.Unlock()
+	<-time.After(delay)
+	return found, err
+}
+
+func (w *namedWorld) dial(ctx context.Context, _, address string) (net.Conn, error) {
+	host, _, _ := net.SplitHostPort(address)
+	if err := w.faults[host]; err == context.DeadlineExceeded {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	} else if err != nil {
+		return nil, err
+	}
+	return connTo{host: host}, nil
+}
+
+// wantDial dials with a timeout of 5 s. want is the address reached, or a part of the error.
+func (w *namedWorld) wantDial(want string, after time.Duration) {
+	w.Helper()
+	start := time.Now()
+	conn, err := w.name.Dialer(w.dial, 5*time.Second)(w.Context(), "tcp", "app.test:80")
+	got := fmt.Sprint(err)
+	if err == nil {
+		got = conn.(connTo).host
+	}
+	if !strings.Contains(got, want) || time.Since(start) != after {
+		w.Errorf("got %q after %v, want %q after %v", got, time.Since(start), want, after)
+	}
+}
+
+func TestDialSurvivesTheResolver(t *testing.T) {
+	inNamedWorld(t, "a working resolver decides every dial", func(w *namedWorld) {
+		w.wantDial("192.0.2.1", 0)
+		w.dns("192.0.2.2", nil, 900*time.Millisecond)
+		w.wantDial("192.0.2.2", 900*time.Millisecond)
+	})
+	inNamedWorld(t, "failing resolver", func(w *namedWorld) {
+		w.wantDial("192.0.2.1", 0)
+		w.dns("", errServerFailure, 0)
+		for range 10 { // each success keeps the address
+			<-time.After(4 * time.Minute)
+			w.wantDial("192.0.2.1", 0)
+		}
+		if got := w.name.pool.stats.ResolutionsFailed.Load(); got != 10 {
+			w.Errorf("counted %d failed lookups, want 10", got)
+		}
+	})
+	inNamedWorld(t, "silent first name server", func(w *namedWorld) {
+		w.wantDial("192.0.2.1", 0)
+		w.dns("192.0.2.2", nil, 5001*time.Millisecond)
+		w.wantDial("192.0.2.1", time.Second)
+		w.wantDial("192.0.2.1", 0)
+		<-time.After(5 * time.Second)
+		w.wantDial("192.0.2.2", time.Second)
+		if w.lookups != 3 {
+			w.Errorf("%d lookups, want 3: overlapping dials share one", w.lookups)
+		}
+	})
+	inNamedWorld(t, "the first lookup outlives its dial", func(w *namedWorld) {
+		w.dns("192.0.2.1", nil, 5001*time.Millisecond)
+		w.wantDial("lookup app.test: no answer in time", 5*time.Second)
+		<-time.After(time.Second)
+		w.wantDial("192.0.2.1", time.Second)
+	})
+	inNamedWorld(t, "a slow lookup finds an endpoint that has moved", func(w *namedWorld) {
+		w.wantDial("192.0.2.1", 0)
+		w.dns("192.0.2.2", nil, 3*time.Second)
+		w.faults["192.0.2.1"] = syscall.ECONNREFUSED
+		w.wantDial("192.0.2.2", 3*time.Second)
+	})
+	inNamedWorld(t, "one query fails and another finds nothing", func(w *namedWorld) {
+		w.wantDial("192.0.2.1", 0)
+		w.dns("", errNoSuchHost, 0)
+		w.strictErr = errServerFailure
+		w.wantDial("192.0.2.1", 0)
+	})
+}
+
+func TestAddressIsForgotten(t *testing.T) {
+	for name, test := range map[string]struct {
+		event func(w *namedWorld)
+		want  string
+	}{
+		"after five minutes": {func(*namedWorld) { <-time.After(5 * time.Minute) }, "server misbehaving"},
+		"after NXDOMAIN": {func(w *namedWorld) {
+			w.dns("", errNoSuchHost, 0)
+			w.wantDial("no such host", 0)
+		}, "server misbehaving"},
+		"after a refusal": {func(w *namedWorld) {
+			w.faults["192.0.2.1"] = syscall.ECONNREFUSED
+			w.wantDial("refused", 0)
+			w.name.Worked(netip.MustParseAddr("192.0.2.1")) // an old connection does not bring it back
+		}, "server misbehaving"},
+		"after a timeout": {func(w *namedWorld) {
+			w.faults["192.0.2.1"] = context.DeadlineExceeded
+			w.wantDial("deadline exceeded", 5*time.Second)
+		}, "server misbehaving"},
+		"in spite of UDP dials": {func(w *namedWorld) {
+			for range 5 {
+				w.name.Dialer(w.dial, time.Second)(w.Context(), "udp", "app.test:80")
+				<-time.After(time.Minute)
+			}
+		}, "server misbehaving"},
+		"not if this node is out of files": {func(w *namedWorld) {
+			w.faults["192.0.2.1"] = syscall.EMFILE
+			w.wantDial("too many open files", 0)
+		}, "192.0.2.1"},
+		"not if the client leaves": {func(w *namedWorld) {
+			w.faults["192.0.2.1"] = context.DeadlineExceeded
+			ctx, leave := context.WithCancel(w.Context())
+			time.AfterFunc(time.Second, leave)
+			if _, err := w.name.Dialer(w.dial, 5*time.Second)(ctx, "tcp", "app.test:80"); !errors.Is(err, context.Canceled) {
+				w.Errorf("got %v, want a cancellation", err)
+			}
+		}, "192.0.2.1"},
+	} {
+		inNamedWorld(t, name, func(w *namedWorld) {
+			w.wantDial("192.0.2.1", 0)
+			w.dns("", errServerFailure, 0)
+			test.event(w)
+			w.dns("", errServerFailure, 0)
+			clear(w.faults) // another container has the address
+			w.wantDial(test.want, 0)
+		})
+	}
+}
+
+func TestDialTriesEveryAddress(t *testing.T) {
+	silent, refused := context.DeadlineExceeded, syscall.ECONNREFUSED
+	for _, test := range []struct {
+		answer string
+		faults []error
+		want   string
+		after  time.Duration
+	}{
+		{"192.0.2.1 192.0.2.2", []error{silent}, "192.0.2.2", 2500 * time.Millisecond},
+		{"192.0.2.1 192.0.2.2", []error{refused}, "192.0.2.2", 0},
+		{"192.0.2.1 192.0.2.2 192.0.2.3 192.0.2.4", []error{silent, silent}, "192.0.2.3", 4 * time.Second},
+		{"2001:db8::1 192.0.2.1", nil, "2001:db8::1", 0},
+		{"2001:db8::1 2001:db8::2 192.0.2.1", []error{silent, silent}, "192.0.2.1", 300 * time.Millisecond},
+		{"192.0.2.1 2001:db8::1", []error{refused}, "2001:db8::1", 0},
+		{"192.0.2.1 2001:db8::1", []error{refused, silent}, "refused", 5 * time.Second},
+	} {
+		inNamedWorld(t, fmt.Sprint(test.answer, test.faults), func(w *namedWorld) {
+			w.dns(test.answer, nil, 0)
+			for i, err := range test.faults {
+				w.faults[strings.Fields(test.answer)[i]] = err
+			}
+			w.wantDial(test.want, test.after)
+		})
+	}
+}
+
+func TestHealthCheckSurvivesTheResolverAndAReload(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	defer server.Close()
+	address := strings.Replace(server.Listener.Addr().String(), "127.0.0.1", "localhost", 1)
+	cfg := Config{Endpoints: []Endpoint{{Address: address}}, Health: Health{Type: HealthHTTP, Interval: 100 * time.Millisecond, Timeout: 10 * time.Second}}
+	p, err := New(cfg, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := p.Name(address).Lookup(t.Context(), false); err != nil {
+		t.Fatal(err)
+	}
+	p.Name(address).resolve = func(context.Context, string, bool) ([]netip.Addr, error) { return nil, errServerFailure }
+	if err := p.Apply(cfg); err != nil {
+		t.Fatal(err)
+	}
+	go p.Run(t.Context())
+	for !p.State().Endpoints[0].Probed {
+		<-time.After(10 * time.Millisecond)
+	}
+	if e := p.State().Endpoints[0]; !e.Up || p.stats.ResolutionsFailed.Load() == 0 {
+		t.Errorf("up: %v (%s) after %d failed lookups, want up after a failed lookup", e.Up, e.ProbeError, p.stats.ResolutionsFailed.Load())
+	}
+}
