@@ -58,7 +58,7 @@ func TestRenewalInTheLastThirdDuringAPartition(t *testing.T) {
 		old := w.commonSerial(testHost, nodes...)
 		equal(t, "orders", len(w.loggedAttempts()), 1)
 		w.mu.Lock()
-		equal(t, "polls of renewal information", w.ariPolls, 1)
+		equal(t, "polls of renewal information", w.ariPolls, 2)
 		w.mu.Unlock()
 		w.network.Partition(func(from, to string) bool { return (from < "c") != (to < "c") })
 		advance(2 * time.Minute)
