@@ -33,7 +33,10 @@ var rejectionCauses = map[string]string{
 	"TemporaryRedirect":            "the region in the url",
 	"RequestTimeTooSkewed":         "this node's clock",
 	"AccountProblem":               "the bucket's account",
+	"AllAccessDisabled":            "the bucket's account",
 	"NotSignedUp":                  "the bucket's account",
+
+	"IllegalLocationConstraintException": "the region in the url",
 }
 
 // Rejection reports that a bucket does not accept edge's credentials or signature.

@@ -74,13 +74,15 @@ func TestBucketRetriesStayWithinTheBudget(t *testing.T) {
 	}
 }
 
-func TestBucketRedirectIsARejection(t *testing.T) {
+func TestWrongOrDisabledBucketIsARejection(t *testing.T) {
 	for _, c := range []struct {
 		status     int
 		code, want string
 	}{
 		{307, "TemporaryRedirect", "TemporaryRedirect: check the region in the url"},
 		{301, "PermanentRedirect", "PermanentRedirect: check the region in the url"},
+		{400, "IllegalLocationConstraintException", "IllegalLocationConstraintException: check the region in the url"},
+		{403, "AllAccessDisabled", "AllAccessDisabled: check the bucket's account"},
 		{301, "", "redirect 301: check the url"}, {302, "NoSuchKey", "redirect 302: check the url"}, {308, "", "redirect 308: check the url"},
 	} {
 		for _, method := range []string{"GET", "HEAD"} {
