@@ -100,7 +100,7 @@ func (t *txtRecords) validateRecord(record *dnsgeo.TXTRecord) error {
 }
 
 // setAndDelete stores the records in set, which must have been validated, and then deletes those in
-// drop.
+// drop. It does not wait for the disk to store a record: a full disk must not prevent a renewal.
 func (t *txtRecords) setAndDelete(set, drop []dnsgeo.TXTRecord) error {
 	defer t.updateResponder()
 	t.mu.Lock()
@@ -109,7 +109,7 @@ func (t *txtRecords) setAndDelete(set, drop []dnsgeo.TXTRecord) error {
 		key := txtKey(&set[i])
 		if t.n.cluster == nil {
 			t.standaloneRecords[key] = set[i]
-		} else if err := t.n.cluster.Facts().Set(cluster.KindTXT, key, []byte(set[i].Value), set[i].Expires); err != nil {
+		} else if err := t.n.cluster.Facts().Put(cluster.KindTXT, key, []byte(set[i].Value), set[i].Expires); err != nil {
 			return err
 		}
 	}

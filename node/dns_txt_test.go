@@ -3,6 +3,7 @@ package node
 import (
 	"fmt"
 	"log/slog"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -121,5 +122,26 @@ func TestUnsyncedMembers(t *testing.T) {
 	}
 	if diff := cmp.Diff([]string{"had others", "new"}, unsyncedMembers(members, created)); diff != "" {
 		t.Error(diff)
+	}
+}
+
+func TestChallengeRecordNeedsNoDisk(t *testing.T) {
+	cfg := cluster.Config{Name: "a", Listen: "127.0.0.1:0", Secrets: []string{strings.Repeat("secret", 4)}, Dir: t.TempDir() + "/cluster"}
+	c, err := cluster.New(cfg.WithDefaults(), cluster.Hooks{}, slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	if err := os.RemoveAll(cfg.Dir); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(cfg.Dir, nil, 0o600); err != nil { // nothing can be saved below it
+		t.Fatal(err)
+	}
+	n := &node{cluster: c}
+	n.openTXTRecords()
+	err = n.txtRecords.add(dnsgeo.TXTRecord{Name: "_acme-challenge.cdn.example.", Value: "x", Expires: time.Now().Add(challengeLifetime)})
+	if got := n.txtRecords.All(); err != nil || len(got) != 1 {
+		t.Errorf("records %v and error %v, want one record and no error", got, err)
 	}
 }
