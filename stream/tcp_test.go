@@ -292,3 +292,10 @@ func TestMostSpecificNameWins(t *testing.T) {
 		}
 	}
 }
+
+func TestTCPEndpointIsResolvedByThePool(t *testing.T) {
+	address := serveTCP(t, echo)
+	f := start(t, Config{Listen: anyPort, Endpoints: endpoints("localhost" + address[len("127.0.0.1"):])})
+	f.dialTCP().expectEcho()
+	waitForCount(t, &f.streams["s"].pool.Stats().Resolutions, 1)
+}
