@@ -261,7 +261,7 @@ func (m *manual) installPackage(t *testing.T) {
 
 func (m *manual) installSource(t *testing.T) {
 	env := strings.Fields(mustRun(t, "go", "env", "GOROOT", "GOCACHE", "GOMODCACHE"))
-	withGo := fmt.Sprintf("export PATH=%s/bin:$PATH GOCACHE=%s GOMODCACHE=%s\n", env[0], env[1], env[2])
+	withGo := fmt.Sprintf("export PATH=%s/bin:$PATH GOTOOLCHAIN=local GOCACHE=%s GOMODCACHE=%s\n", env[0], env[1], env[2])
 	m.run(t, cloneDir, withGo+m.take(t, "install.md", "make install"))
 	m.runBlock(t, "install.md", "edge init --dir new", operatorDir)
 	// Shorten drain_delay: the later steps stop the node often, and no client here follows DNS.

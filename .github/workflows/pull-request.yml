@@ -36,4 +36,5 @@ jobs:
         with:
           persist-credentials: false
       - run: git config --global --add safe.directory '*'
-      - run: go run golang.org/x/vuln/cmd/govulncheck@v1.10.0 ./...
+      # Scan with the release that go.mod makes users download. If it has advisories, raise the toolchain line.
+      - run: GOTOOLCHAIN=$(sed -n 's/^toolchain //p' go.mod) go run golang.org/x/vuln/cmd/govulncheck@v1.10.0 ./...
