@@ -26,9 +26,9 @@ const (
 	KindRevoked
 	// KindPublished names the current state of a published site. The key is its host.
 	KindPublished
-	// KindMeasure is a temporary measure. The key is a hash of its target, and the value is JSON, or empty after its end.
+	// KindMeasure is a temporary measure. The key is a hash of its target, and the value is JSON. After its end the value has no expiry, or is empty.
 	KindMeasure
-	// KindNotified is a problem that the webhook was told of. The key is a hash of its summary; the value is as for KindMeasure.
+	// KindNotified is a problem that the webhook was told of. The key is a hash of its summary; the value is JSON, or empty after its end.
 	KindNotified
 )
 

@@ -94,15 +94,24 @@ func TestEndedMeasuresCannotFillTheClusterState(t *testing.T) {
 	}
 }
 
-func TestLimitedTokensLeaveRoomForTheOperator(t *testing.T) {
+func TestLimitedTokensLeaveRoomForOthers(t *testing.T) {
 	s := newSet()
-	for i := range factsMax {
-		target := Target{Kind: Block, Host: "shop.test", Agent: fmt.Sprint(i)}
-		if err := s.Put(Measure{Target: target, Expires: time.Now().Add(durationMax)}, true); (err == nil) != (i < factsMax/2) {
-			t.Fatalf("measure %d: got %v, want only the first %d accepted", i, err, factsMax/2)
-		} else if err == nil {
-			s.order(t, Order{Target: target, End: true})
+	for customer, want := range []int{128, 128, 0} {
+		accepted := 0
+		for i := range factsMax {
+			target := Target{Kind: Block, Host: fmt.Sprint(customer, ".test"), Agent: fmt.Sprint(i)}
+			if s.Put(Measure{Target: target, Expires: time.Now().Add(durationMax), By: target.Host}, true) == nil {
+				accepted++
+				s.order(t, Order{Target: target, End: true}) // by the operator
+			}
 		}
+		if accepted != want || len(s.Active()) != 0 {
+			t.Errorf("customer %d: %d accepted and %d active, want %d and 0", customer, accepted, len(s.Active()), want)
+		}
+	}
+	again := Measure{Target: Target{Kind: Block, Host: "0.test", Agent: "0"}, Expires: time.Now().Add(time.Hour), By: "0.test"}
+	if err := s.Put(again, true); err != nil {
+		t.Errorf("repeating an ended measure: %v, want it to need no more room", err)
 	}
 	s.order(t, Order{Target: Target{Kind: Maintenance, Host: "a.test"}, For: "1h"})
 }

@@ -24,7 +24,7 @@ const (
 // Errors returned by Put.
 var (
 	ErrNotActive = errors.New("no such measure is active: edge status lists them")
-	ErrTooMany   = fmt.Errorf("the limit is %d measures, or %d with those that were ended early, and half that for a token with hosts: block networks, or use access.deny", activeMax, factsMax)
+	ErrTooMany   = fmt.Errorf("the limit is %d measures, or %d with those that were ended early, and half that for a token with hosts, of which %d may be its own: block networks, or use access.deny", activeMax, factsMax, factsMax/4)
 )
 
 // Stats holds the counters of a Set.
@@ -86,6 +86,7 @@ func (s *Set) Digest() string {
 
 // Put replaces the measure with m's Target. If it only fails to save the change, the change is in force.
 // A token that is limited to hosts cannot use the second half of the room, so no customer can lock the operator out.
+// Nor can its ended measures, which nobody can clear, take more than half of the customers' room.
 func (s *Set) Put(m Measure, limitedToHosts bool) error {
 	activeLimit, factsLimit := activeMax, factsMax
 	if limitedToHosts {
@@ -93,18 +94,29 @@ func (s *Set) Put(m Measure, limitedToHosts bool) error {
 	}
 	active := s.Active()
 	old, known := s.facts.Get(cluster.KindMeasure, m.key())
+	i, all := slices.IndexFunc(active, func(a Measure) bool { return a.Target == m.Target }), s.facts.All(cluster.KindMeasure)
 	switch {
-	case slices.ContainsFunc(active, func(a Measure) bool { return a.Target == m.Target }):
+	case i >= 0:
 	case m.Expires.IsZero():
 		return ErrNotActive
-	case len(active) >= activeLimit || (!known && len(s.facts.All(cluster.KindMeasure)) >= factsLimit):
+	case len(active) >= activeLimit || !known && (len(all) >= factsLimit || limitedToHosts && countBy(all, m.By) >= factsLimit/2):
 		s.stats.Refused.Add(1)
 		return ErrTooMany
 	}
-	var value []byte
-	if !m.Expires.IsZero() {
-		value, _ = json.Marshal(m) // plain data always encodes
+	if m.Expires.IsZero() {
+		m.By = active[i].By // whoever ends it
 	}
+	value, _ := json.Marshal(m) // plain data always encodes
 	defer s.load()
 	return s.facts.Set(cluster.KindMeasure, m.key(), value, slices.MaxFunc([]time.Time{old.Expires, m.Expires}, time.Time.Compare))
+}
+
+// countBy returns how many of the facts a token has ordered.
+func countBy(facts []cluster.Fact, token string) (n int) {
+	for _, f := range facts {
+		if m := (Measure{}); json.Unmarshal(f.Value, &m) == nil && m.By == token {
+			n++
+		}
+	}
+	return n
 }

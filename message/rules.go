@@ -45,7 +45,18 @@ func ApplyResponseRules(fields []Field, r *Request) []Field {
 	if len(rules.Remove)+len(r.Route.ResponseEdits()) == 0 {
 		return fields
 	}
-	return r.applyEdits(fields, r.Route.ResponseEdits(), rules)
+	fields = r.applyEdits(fields, r.Route.ResponseEdits(), rules)
+	// The rules were written for shared responses, but during a bypass the origin sees and sets cookies.
+	if r.Route.BypassIsTemporary && slices.ContainsFunc(r.Route.ResponseEdits(), func(e route.Edit) bool { return IsCacheControl(e.Name) }) {
+		fields = slices.DeleteFunc(fields, func(f Field) bool { return IsCacheControl(f.Name) && f.Name != "cache-control" })
+		fields = append(fields, Field{"cache-control", "private"})
+	}
+	return fields
+}
+
+// IsCacheControl reports whether a header has directives for caches, such as CDN-Cache-Control (RFC 9213).
+func IsCacheControl(name string) bool {
+	return strings.HasSuffix(name, "cache-control") || name == SurrogateControl
 }
 
 // ApplySecurityRules is ApplyResponseRules for edge's own redirects and errors, which get only

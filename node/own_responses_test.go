@@ -1,6 +1,11 @@
 package node
 
-import "testing"
+import (
+	"testing"
+	"time"
+
+	"edgecdn/measure"
+)
 
 func TestOwnResponsesGetCORSAndSecurityHeaders(t *testing.T) {
 	dead, _ := startStatusOrigin(t, 0)
@@ -99,4 +104,28 @@ hosts:
 		"GET /gone > 410", "GET /gone > 410"+wantCacheHit, "POST /gone > 405")
 	s.expect("down.test", "GET /a > 503 | saw GET /a | Cache-Control: no-store", "GET /text > 503 | X-Origin: web", "GET /page > 200")
 	s.expect("page.test", "GET /a > 200", "GET /busy > 200", "GET /down > 502 | saw d/old", "GET /missing > 404 | saw 404.html")
+}
+
+func TestRulesCannotMakeAnOutagePageStorable(t *testing.T) {
+	dead, _ := startStatusOrigin(t, 0)
+	s := startRuleSite(t, `
+origins: {dead: {url: `+dead+`}}
+hosts:
+  - names: [a.test]
+    origin: dead
+    fallback: {page: DIR/sorry.html}
+    response: {set: {Cache-Control: "public, max-age=60", CDN-Cache-Control: max-age=60, Surrogate-Control: max-age=60, X-Site: a}}`, "sorry.html")
+	s.expect("a.test", "GET / > 502 | Cache-Control: no-store | !CDN-Cache-Control | !Surrogate-Control | X-Site: a")
+}
+
+// With key.only the origin sees no cookies, so the rule is safe until a measure bypasses the cache.
+func TestRulesCannotShareResponsesOfATemporaryBypass(t *testing.T) {
+	s := startRuleSite(t, `
+origins: {web: {url: WEB}}
+hosts: [{names: [a.test], origin: web, cache: {key: {only: true}}, response: {set: {Cache-Control: max-age=60, CDN-Cache-Control: max-age=60}}}]`)
+	s.expect("a.test", "GET / | Cookie: session=a > 200 | unseen cookie | Cache-Control: max-age=60 | CDN-Cache-Control: max-age=60")
+	if err := s.measures.Put(measure.Measure{Target: measure.Target{Kind: measure.Bypass, Host: "a.test"}, Expires: time.Now().Add(time.Hour)}, false); err != nil {
+		t.Fatal(err)
+	}
+	s.expect("a.test", "GET / | Cookie: session=a > 200 | saw cookie: session=a | Cache-Control: max-age=60, private | !CDN-Cache-Control")
 }

@@ -46,11 +46,10 @@ func (x *Responder) FailFetch(err error) {
 	}
 	x.proxy.LogFailedFetch(x.r, err)
 	retryHeader := retryAfter(err, status)
-	invited := errors.Is(err, ticket.ErrOverloaded)
-	if invited {
+	if errors.Is(err, ticket.ErrOverloaded) {
 		retryHeader = append(retryHeader, x.inviteRetry()...)
 	}
-	if x.sendErrorPage(status, token, invited, retryHeader...) {
+	if x.sendErrorPage(status, token, retryHeader...) {
 		return
 	}
 	reason := "the origin is unreachable or sent an invalid response"
@@ -121,9 +120,9 @@ func (p *Proxy) proxyStatus(token string) message.Field {
 	return message.Field{"proxy-status", p.name + "; error=" + token}
 }
 
-// sendErrorPage sends the route's error page, and reports whether there is one. If the client is
-// invited to retry, response rules cannot make the page and its ticket storable.
-func (x *Responder) sendErrorPage(status int, token string, invited bool, more ...message.Field) bool {
+// sendErrorPage sends the route's error page, and reports whether there is one. Response rules
+// cannot make it storable: it may have a ticket, and would outlast the outage.
+func (x *Responder) sendErrorPage(status int, token string, more ...message.Field) bool {
 	page, ok := x.r.Route.OutagePage(status)
 	if !ok {
 		return false
@@ -132,10 +131,8 @@ func (x *Responder) sendErrorPage(status int, token string, invited bool, more .
 	x.proxy.stats.Pages.Add(1)
 	x.r.Outcome.Detail = detailErrorPage
 	fields := message.ApplyResponseRules(x.errorFields(page.Type, page.Body, token, more), x.r)
-	if invited {
-		fields = message.Set(fields, "cache-control", "no-store")
-	}
-	x.writeError(status, fields, page.Body)
+	fields = slices.DeleteFunc(fields, func(f message.Field) bool { return message.IsCacheControl(f.Name) })
+	x.writeError(status, append(fields, message.Field{"cache-control", "no-store"}), page.Body)
 	return true
 }
 
