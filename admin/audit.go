@@ -14,6 +14,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"edgecdn/access/signedurl"
 )
 
 // AuditFile is the name of the audit log in the data directory. Rotation appends ".1" to it.
@@ -54,7 +56,8 @@ func newAuditLog(dataDir string, log *slog.Logger, errors *atomic.Uint64) *audit
 
 // record writes a line for a request that was authenticated as c.
 func (a *auditLog) record(c *credential, r *http.Request, action string, status int, result string) {
-	line := auditLine{time.Now().UTC(), c.name, clientAddr(r).String(), r.Method, truncate(r.RequestURI), truncate(action), status, truncate(result)}
+	path := string(signedurl.AppendMaskedTokens(nil, r.RequestURI))
+	line := auditLine{time.Now().UTC(), c.name, clientAddr(r).String(), r.Method, truncate(path), truncate(action), status, truncate(result)}
 	a.log.Info("admin: token used", "token", line.Token, "client", line.Client, "method", line.Method, "path", line.Path,
 		"what", line.What, "status", line.Status, "result", line.Result)
 	if err := a.write(line); err != nil {

@@ -24,6 +24,7 @@ var errSyntax = errors.New("the body is not a single JSON object")
 // purgeBody is the decoded body of POST /v1/purges.
 type purgeBody struct {
 	purge.Request
+	withoutToken    func(url string) string
 	dryRun          bool
 	originalIndexes []int    // each target's index in the client's list, which may have duplicates
 	targetFields    []string // the JSON fields that select targets
@@ -32,8 +33,8 @@ type purgeBody struct {
 }
 
 // decodePurge decodes a purge request. Its error either wraps errSyntax or is a FieldErrors.
-func decodePurge(raw []byte) (*purgeBody, error) {
-	p := &purgeBody{}
+func decodePurge(raw []byte, withoutToken func(url string) string) (*purgeBody, error) {
+	p := &purgeBody{withoutToken: withoutToken}
 	if err := eachField(raw, p.decodeField); err != nil {
 		return nil, err
 	}
@@ -126,6 +127,12 @@ func (p *purgeBody) decodeTargets(field string, kind purge.Kind, raw json.RawMes
 		if !ok {
 			p.addError(path, "is not a string")
 			continue
+		}
+		switch kind {
+		case purge.URL:
+			text = p.withoutToken(text)
+		case purge.Prefix: // it may end with the token
+			text = strings.TrimSuffix(p.withoutToken(text+"/"), "/")
 		}
 		target, problem := kind.Parse(text)
 		if problem != "" {

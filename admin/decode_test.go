@@ -24,7 +24,7 @@ func FuzzDecodePurge(f *testing.F) {
 		f.Add([]byte(seed))
 	}
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		p, err := decodePurge(raw)
+		p, err := decodePurge(raw, strings.Clone)
 		if err != nil {
 			var fields FieldErrors
 			if !errors.As(err, &fields) && !errors.Is(err, errSyntax) {
@@ -54,7 +54,7 @@ func FuzzDecodePurge(f *testing.F) {
 		if len(slices.Compact(sorted)) != len(p.Targets) {
 			t.Fatalf("a target twice in %q", p.Targets)
 		}
-		again, err := decodePurge(encodePurge(t, p))
+		again, err := decodePurge(encodePurge(t, p), strings.Clone)
 		if err != nil || !slices.Equal(again.Targets, p.Targets) {
 			t.Fatalf("again: %v\n%+v\n%+v", err, p, again)
 		}
@@ -104,7 +104,7 @@ func BenchmarkDecodePurge(b *testing.B) {
 	b.SetBytes(int64(len(raw)))
 	b.ReportAllocs()
 	for b.Loop() {
-		if _, err := decodePurge(raw); err != nil {
+		if _, err := decodePurge(raw, strings.Clone); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -52,6 +52,7 @@ func (n *fakeNode) sources(data string) Sources {
 		Problems: v.Problems, View: func() *view.View { return v }, History: testHistory(data, v),
 		Operations:      func() *Operations { return operations },
 		DataDir:         data,
+		WithoutToken:    strings.Clone,
 		NotReadyReasons: func() []string { return n.notReadyReasons },
 		Status: func() Status {
 			return Status{Version: "test", Phase: "serving", Started: time.Now().Add(-time.Minute), Config: ConfigStatus{File: "edge.yaml", Reloads: uint64(n.reloads)}}

@@ -23,7 +23,7 @@ func (refusingCache) Preload(context.Context, *message.Request, func(int64)) cac
 func TestPreloadAPI(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		preloader := preload.New(preload.Config{
-			Self: "a", Cache: refusingCache{}, Capacity: func() int64 { return 1 },
+			Self: "a", Cache: refusingCache{}, WithoutToken: strings.Clone, Capacity: func() int64 { return 1 },
 			Match: func(string, string) (*route.Route, error) { return &route.Route{Origin: "o"}, nil },
 			Nodes: func() []preload.Node { return []preload.Node{{Name: "a", Site: "fra", Serving: true}} },
 			Owner: func(string, *message.Request) string { return "" },

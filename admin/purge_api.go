@@ -178,7 +178,7 @@ func (s *Server) readPurge(w http.ResponseWriter, r *http.Request) (*purgeBody, 
 	raw, err := io.ReadAll(r.Body)
 	var p *purgeBody
 	if err == nil {
-		p, err = decodePurge(raw)
+		p, err = decodePurge(raw, s.sources.WithoutToken)
 	}
 	<-s.purgeSlots
 	if err != nil {

@@ -35,13 +35,13 @@ func (s *Server) purgeMethod(w http.ResponseWriter, r *http.Request) {
 	if strings.HasPrefix(target, "/") {
 		scheme := r.Header.Get(purgeSchemeHeader)
 		if scheme != "http" && scheme != "https" {
-			s.refusePurge(w, r, "purge url "+target, http.StatusBadRequest, "the URL needs a scheme: send PURGE https://www.example.com/path, or the path with "+purgeSchemeHeader+": https and a Host header", nil)
+			s.refusePurge(w, r, "purge url "+s.sources.WithoutToken(r.Host+target), http.StatusBadRequest, "the URL needs a scheme: send PURGE https://www.example.com/path, or the path with "+purgeSchemeHeader+": https and a Host header", nil)
 			return
 		}
 		target = scheme + "://" + r.Host + target
 	}
 	var p MethodPurge
-	p.Scheme, target, _ = strings.Cut(target, "://")
+	p.Scheme, target, _ = strings.Cut(s.sources.WithoutToken(target), "://")
 	end := strings.IndexAny(target+"/", "/?")
 	p.Host = target[:end]
 	p.Selection, p.Problem = forms.Parse(r.Method, "/"+strings.TrimPrefix(target[end:], "/"), r.Header, nil)
@@ -89,7 +89,7 @@ func (s *Server) purgeSelection(w http.ResponseWriter, r *http.Request, p *Metho
 	c := credentialOf(r)
 	all, err := p.purgeBodies(c, r)
 	if err != nil {
-		s.refusePurge(w, r, fmt.Sprintf("%s %s%.200s", r.Method, p.Host, r.URL.Path), http.StatusBadRequest, err.Error(), nil)
+		s.refusePurge(w, r, fmt.Sprintf("%s %.400s", r.Method, s.sources.WithoutToken(p.Host+r.URL.Path)), http.StatusBadRequest, err.Error(), nil)
 		return
 	}
 	key, ok := idempotencyKey(w, r)

@@ -77,6 +77,7 @@ func (s *Server) tail(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	filter, err := view.ParseFilter(params.Get)
+	filter.Path = strings.TrimPrefix(s.sources.WithoutToken(filter.Host+filter.Path), filter.Host)
 	count := func(name, fallback string, limit int) int {
 		n, parseErr := strconv.Atoi(cmp.Or(params.Get(name), fallback))
 		if parseErr != nil || n < 0 || n > limit {

@@ -57,6 +57,9 @@ func (n *node) explainRequest(parsed view.ParsedQuery, client netip.Addr) (e vie
 	}
 	if x.Status != 0 {
 		e.Action, e.Why = fmt.Sprintf("responds with %d itself", x.Status), replyReason(x)
+		if x.RefusalReason != "" && r.Route != nil && r.Route.Credentials.HasFolderTokens() { // show what viewers with a valid token get
+			e.Copy = (*view.StoredCopy)(n.cache.Explain(r).Copy)
+		}
 		return e
 	}
 	explained := n.cache.Explain(r)

@@ -24,7 +24,10 @@ func startRuleSite(t testing.TB, yaml string, files ...string) *ruleSite {
 	t.Helper()
 	s := &ruleSite{t: t, dir: t.TempDir()}
 	s.writeFiles(files...)
-	yaml += "\ndata: DIR/data\nadmin: {listen: \"off\"}\nserver: {http: [\"127.0.0.1:0\"], access_log: {format: off}, forwarded: {trust: [127.0.0.1]}}\n"
+	if !strings.Contains(yaml, "\nadmin:") {
+		yaml += "\nadmin: {listen: \"off\"}"
+	}
+	yaml += "\ndata: DIR/data\nserver: {http: [\"127.0.0.1:0\"], access_log: {format: off}, forwarded: {trust: [127.0.0.1]}}\n"
 	s.writeFiles("edge.yaml=" + strings.NewReplacer("WEB", startScriptedOrigin(t, "web"), "API", startScriptedOrigin(t, "api"), "DIR", s.dir).Replace(yaml))
 	file := filepath.Join(s.dir, "edge.yaml")
 	cfg, err := config.Load(file)

@@ -96,7 +96,7 @@ func (c *collector) add(ctx context.Context, from source, found entry) {
 	url, err := c.resolve(from.url, found.url)
 	switch e := (entry{found.kind, url}); {
 	case err != nil:
-		c.recordFailure(Failure{URL: found.url, Reason: err.Error()})
+		c.recordFailure(Failure{URL: c.preloader.cfg.WithoutToken(found.url), Reason: err.Error()})
 	case c.seen[e]:
 	case e.kind != kindFile && len(c.pendingLists) == listsMax:
 		c.cancel(c.preloader.countLimitError(errTooManyLists))

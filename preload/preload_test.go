@@ -44,7 +44,8 @@ func withFixture(t *testing.T, test func(*fixture)) {
 		}
 		b := &fixture{t: t, resultFor: func(string) cache.Preloaded { return cache.Preloaded{} }}
 		b.Preloader = New(Config{
-			Self: "a", Cache: b, Match: table.Match, Capacity: func() int64 { return 10_000 },
+			WithoutToken: strings.Clone,
+			Self:         "a", Cache: b, Match: table.Match, Capacity: func() int64 { return 10_000 },
 			Nodes: func() []Node { return []Node{{Name: "a", Site: "fra", Serving: true}, {Name: "b", Site: "down"}} },
 			Owner: func(string, *message.Request) string { return "" },
 		})
@@ -275,7 +276,7 @@ func FuzzLists(f *testing.F) {
 
 // A preload must not store one user's page in the shared cache.
 func TestCopiedFieldsAreRemoved(t *testing.T) {
-	p := New(Config{Match: func(string, string) (*route.Route, error) {
+	p := New(Config{WithoutToken: strings.Clone, Match: func(string, string) (*route.Route, error) {
 		return &route.Route{Origin: "o", ForwardAuthHeaders: []string{"remote-user"}}, nil
 	}})
 	r, err := p.newRequest(task{"https://a.test/", []message.Field{{Name: "remote-user"}, {Name: "remote_user"}, {Name: "accept"}}})

@@ -56,6 +56,7 @@ func (j *Job) validate() (err error) {
 		return errors.New("the byte limit must not be negative")
 	}
 	for _, text := range all {
+		text = j.preloader.cfg.WithoutToken(text) // errors are logged
 		if _, err := j.resolve("", text); err != nil {
 			return fmt.Errorf("%.200q: %w", text, err)
 		}
@@ -126,7 +127,7 @@ func (j *Job) resolve(base, reference string) (string, error) {
 	if _, err := j.preloader.cfg.Match(r.Host, r.Target); errors.Is(err, route.ErrNoHost) {
 		return "", errors.New("this host is not served here")
 	}
-	return r.Scheme + "://" + r.Host + r.Target, nil
+	return j.preloader.cfg.WithoutToken(r.Scheme + "://" + r.Host + r.Target), nil
 }
 
 // parseURL returns a GET request without header fields or a route.

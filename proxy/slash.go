@@ -29,6 +29,10 @@ func (q *originRequest) redirectToSlash(resp *http.Response, fields []message.Fi
 	if !ok {
 		return fields
 	}
+	if q.route.Credentials.HasFolderTokens() { // a relative Location keeps each client's token
+		folder, _, _ := strings.Cut(location, "?")
+		location = "." + location[strings.LastIndexByte(folder[:len(folder)-1], '/'):]
+	}
 	if isIndex {
 		_ = resp.Body.Close() // the redirect replaces it
 		resp.StatusCode, resp.ContentLength, resp.Body = http.StatusMovedPermanently, 0, http.NoBody

@@ -3,6 +3,8 @@ package route
 import (
 	"slices"
 	"strings"
+
+	"edgecdn/access/signedurl"
 )
 
 // Secrets describes the credentials that any route or rule of a host accepts. Clients also
@@ -32,6 +34,25 @@ func (t *Table) Secrets(host string) Secrets {
 	s := t.secrets[t.host(strings.ToLower(host))]
 	s.MaskTokens = t.hasTokens
 	return s
+}
+
+// WithoutToken removes the folder token from a URL that an operator names, so that a viewer's link stands for
+// what that viewer gets. The URL needs no scheme. Other text is returned as it is, and so is all by a nil Table.
+func (t *Table) WithoutToken(url string) string {
+	scheme, rest, ok := strings.Cut(url, "://")
+	if !ok || strings.ContainsAny(scheme, "/?") {
+		rest = url
+	}
+	end := strings.IndexAny(rest, "/?")
+	if t == nil || end < 0 {
+		return url
+	}
+	sent := rest[end:]
+	token, path := signedurl.CutToken(sent, t.Secrets(rest[:end]).TokenPrefixes)
+	if token.Text == "" {
+		return url
+	}
+	return strings.TrimSuffix(url, sent) + path
 }
 
 // collectSecrets runs after all hosts have loaded their credentials.

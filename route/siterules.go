@@ -88,6 +88,9 @@ func (v *Visit) ruleMayApply(kind func(*rule) bool) bool {
 	return false
 }
 
+// HasFolderTokens reports whether clients need a token before the path.
+func (c *Credentials) HasFolderTokens() bool { return c.Signature != nil && c.Signature.Prefix() != "" }
+
 // isPerPath reports whether the same client may pass the checks for one path and fail them for another.
 func (c *Credentials) isPerPath() bool { return c.Ask != nil || c.Signature != nil }
 

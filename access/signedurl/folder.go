@@ -88,8 +88,8 @@ func AppendMaskedTokens(b []byte, url string) []byte {
 	for url != "" {
 		end, next := 0, 0
 		for ; end < len(url); end++ {
-			if c, ok := target.Unescape(url, end); ok && c == '/' {
-				next = end + len("%2F")
+			if n := escapedSlashLength(url[end:]); n > 0 {
+				next = end + n
 				break
 			}
 			if next = end + 1; url[end] == '/' || url[end] == '?' {
@@ -107,4 +107,19 @@ func AppendMaskedTokens(b []byte, url string) []byte {
 		url = url[next:]
 	}
 	return b
+}
+
+// escapedSlashLength returns the length of the slash that s begins with, if it is escaped once or more often. Otherwise it returns 0.
+func escapedSlashLength(s string) int {
+	rest, found := strings.CutPrefix(s, "%")
+	if !found {
+		return 0
+	}
+	for found {
+		rest, found = strings.CutPrefix(rest, "25")
+	}
+	if len(rest) < 2 || !strings.EqualFold(rest[:2], "2F") {
+		return 0
+	}
+	return len(s) - len(rest) + 2
 }

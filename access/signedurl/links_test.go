@@ -33,16 +33,18 @@ func TestSignedLinkSurvivesARotation(t *testing.T) {
 
 func TestMaskingHidesOnlySignatures(t *testing.T) {
 	for url, want := range map[string]string{
-		"/a?x=1&sig=S&y=2":                        "/a?x=1&sig=***&y=2",
-		"/a?x=1&amp;SIG=S":                        "/a?x=1&amp;SIG=***",
-		"?&%73%69%67=S":                           "?&%73%69%67=***",
-		"sig=1?sig=&sign=1":                       "sig=1?sig=&sign=1",
-		"/?to=a%3Fsig":                            "/?to=a%3Fsig",
-		"/?to=a%20sig%3D1%26abc%3D1%26sign%3D1":   "/?to=a%20sig%3D1%26abc%3D1%26sign%3D1",
-		"/t/1700000000/1/S/a/b":                   "/t/1700000000/1/***/a/b",
-		"/t/1700000000//1//S?a":                   "/t/1700000000//1//***?a",
-		"/?to=%2Ft%2F1700000000%2F1%2FS%41%2Fa":   "/?to=%2Ft%2F1700000000%2F1%2F***%2Fa",
-		"/2024/1/a/categories/1/a/1700000000/a/b": "/2024/1/a/categories/1/a/1700000000/a/b",
+		"/a?x=1&sig=S&y=2":                                    "/a?x=1&sig=***&y=2",
+		"/a?x=1&amp;SIG=S":                                    "/a?x=1&amp;SIG=***",
+		"?&%73%69%67=S":                                       "?&%73%69%67=***",
+		"sig=1?sig=&sign=1":                                   "sig=1?sig=&sign=1",
+		"/?to=a%3Fsig":                                        "/?to=a%3Fsig",
+		"/?to=a%20sig%3D1%26abc%3D1%26sign%3D1":               "/?to=a%20sig%3D1%26abc%3D1%26sign%3D1",
+		"/t/1700000000/1/S/a/b":                               "/t/1700000000/1/***/a/b",
+		"/t/1700000000//1//S?a":                               "/t/1700000000//1//***?a",
+		"/?to=%2Ft%2F1700000000%2F1%2FS%41%2Fa":               "/?to=%2Ft%2F1700000000%2F1%2F***%2Fa",
+		"/?to=%252Ft%252F1700000000%252f1%25252FS%2541%252Fa": "/?to=%252Ft%252F1700000000%252f1%25252F***%252Fa",
+		"/1700000000/1/S%25%2":                                "/1700000000/1/***",
+		"/2024/1/a/categories/1/a/1700000000/a/b":             "/2024/1/a/categories/1/a/1700000000/a/b",
 	} {
 		if got := string(AppendMasked(nil, string(AppendMaskedTokens(nil, url)), []string{"sig"})); got != want {
 			t.Errorf("%s: got %s, want %s", url, got, want)

@@ -57,6 +57,9 @@ func (c *signCmd) Run() (err error) {
 	if err != nil {
 		return fmt.Errorf("sign: %w", err)
 	}
+	if c.Folder != nil { // renews a link
+		_, r.Target = signedurl.CutToken(r.Target, []string{signer.Prefix()})
+	}
 	signed, err := signer.Sign(r, expiry)
 	if err != nil {
 		return codedError{fmt.Errorf("sign: %w", err), exitUsage}
