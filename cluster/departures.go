@@ -66,6 +66,7 @@ func (c *Cluster) mergeMemberHistory(b []byte, now time.Time) error {
 		if m.Status != Left {
 			m.Status = Dead
 		}
+		m.LeftUnconfirmed = m.Status == Left // until pruneDeparted finds this node serving
 		switch ours := c.members[m.Name]; {
 		case ours == nil:
 			c.addAbsentMember(m)
@@ -73,7 +74,7 @@ func (c *Cluster) mergeMemberHistory(b []byte, now time.Time) error {
 		case m.supersedes(ours):
 			c.absentMembersUpdateDue = c.absentMembersUpdateDue || ours.Status != m.Status
 			ours.Status, ours.StatusChangedAt, ours.firstSeen, ours.processID, ours.Address = m.Status, m.StatusChangedAt, m.firstSeen, m.processID, m.Address
-			c.membersChanged = true
+			ours.LeftUnconfirmed, c.membersChanged = m.LeftUnconfirmed, true
 		case ours.Status != m.Status && ours.supersedes(m):
 			c.absentMembersUpdateDue = true // the peer is out of date
 		}

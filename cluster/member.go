@@ -28,6 +28,9 @@ type Member struct {
 	Status          Status
 	StatusChangedAt time.Time // when Status last changed, by this node's clock
 	Phase           Phase
+	// LeftUnconfirmed applies if Status is Left: this node has not been Serving since, so it may lack
+	// purges that only the departed node has.
+	LeftUnconfirmed bool
 	DeclaredGone    bool // declared gone by an operator, see KindGone
 	OutOfService    bool // an operator took the node or its site out of service, see KindOut
 

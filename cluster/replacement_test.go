@@ -128,6 +128,27 @@ func TestDepartureReachesANodeThatWasDown(t *testing.T) {
 	})
 }
 
+// A node that was not serving when another left may lack its purges. It remembers that until it serves.
+func TestOnlyAServingNodeConfirmsADeparture(t *testing.T) {
+	runInSynctest(t, func(t *testing.T) {
+		e := newMemNetwork()
+		a, b, c := startThreeNodes(t, e, nil)
+		a.SetPhase(Serving)
+		b.SetPhase(Fenced)
+		c.stop()
+		waitFor(t, 10*time.Second, "c has left", func() bool { return a.member("c").Status == Left && b.member("c").Status == Left })
+		stopAll(a, b)
+		a, b = startNode(t, e, a.cfg, Hooks{}, nil), startNode(t, e, b.cfg, Hooks{}, nil)
+		d := startNode(t, e, config(t, 4), Hooks{}, nil)
+		waitFor(t, 10*time.Second, "d learns of c", func() bool { return d.member("c").Status == Left })
+		if atA, atB, atD := a.member("c").LeftUnconfirmed, b.member("c").LeftUnconfirmed, d.member("c").LeftUnconfirmed; atA || !atB || !atD {
+			t.Errorf("unconfirmed at a: %v, at b: %v, at d: %v; want it at b and d", atA, atB, atD)
+		}
+		b.SetPhase(Serving)
+		waitFor(t, time.Second, "b confirms it", func() bool { return !b.member("c").LeftUnconfirmed })
+	})
+}
+
 // A node that has returned and is then partitioned still serves clients, so purges must wait for it.
 func TestOldDepartureDoesNotHideANode(t *testing.T) {
 	runInSynctest(t, func(t *testing.T) {

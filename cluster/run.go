@@ -272,7 +272,7 @@ func (c *Cluster) markDeadOrLeft(name string) {
 	text := "a node is dead"
 	m.Status, m.StatusChangedAt = Dead, time.Now()
 	if m.Phase == leaving {
-		text, m.Status = "a node has left", Left
+		text, m.Status, m.LeftUnconfirmed = "a node has left", Left, c.self.Phase != Serving
 	}
 	c.membersChanged, c.absentMembersUpdateDue = true, true
 	c.queueEvent(text, name, m)

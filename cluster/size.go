@@ -90,8 +90,8 @@ func (c *Cluster) hasDeparted(m *Member) bool {
 	return m.Status == Left || m.Status == Dead && c.goneNodes[m.Name]
 }
 
-// pruneDeparted removes nodes that departed long ago. If there are too many facts about removed nodes,
-// it also deletes the oldest.
+// pruneDeparted confirms recent departures, and removes nodes that departed long ago. If there are too
+// many facts about removed nodes, it also deletes the oldest.
 func (c *Cluster) pruneDeparted(now time.Time) {
 	facts, gone := c.facts.All(KindGone), make(map[string]bool)
 	for _, f := range facts {
@@ -101,6 +101,9 @@ func (c *Cluster) pruneDeparted(now time.Time) {
 	c.mu.Lock()
 	c.goneNodes = gone
 	for name, m := range c.members {
+		if m.LeftUnconfirmed && c.self.Phase == Serving {
+			m.LeftUnconfirmed, c.membersChanged = false, true
+		}
 		if c.hasDeparted(m) && now.Sub(m.StatusChangedAt) > departedTTL {
 			delete(c.members, name)
 			c.membersChanged = true

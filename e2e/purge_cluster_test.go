@@ -256,7 +256,7 @@ func TestPurgesSpread(t *testing.T) {
 		return r.Converged && r.stateOf("n2") == "applied" && nodes[2].phase(t) == "serving"
 	})
 
-	// Restart the whole cluster. The first node stays fenced until a second one starts.
+	// Restart the whole cluster. The first node stays fenced until all have started.
 	was = warm()
 	for _, n := range nodes {
 		n.kill()
@@ -266,7 +266,10 @@ func TestPurgesSpread(t *testing.T) {
 		t.Errorf("alone after a start of all it is %s", phase)
 	}
 	nodes[1].start(t)
-	eventually(t, "two of them serve", func() bool { return nodes[0].phase(t) == "serving" && nodes[1].phase(t) == "serving" })
+	eventually(t, "the status names the missing node and the remedy", func() bool {
+		out, _ := exec.Command(nodes[0].program, "status", "--data", nodes[0].dataDir).CombinedOutput()
+		return strings.Contains(string(out), "edge nodes gone n2")
+	})
 
 	// A node with a wiped data directory is not mistaken for its former self.
 	nodes[2].dataDir = t.TempDir()
@@ -282,6 +285,7 @@ func TestPurgesSpread(t *testing.T) {
 		r, complete = nodes[2].purgeAndWait(t, everything, "1s")
 		return complete && len(r.Nodes) == 3
 	})
+	eventually(t, "all serve", func() bool { return nodes[0].phase(t) == "serving" && nodes[1].phase(t) == "serving" })
 }
 
 // An operator lifts the fence of a node whose peers do not come back.

@@ -160,7 +160,7 @@ func (m purgeMesh) Peers() []purge.Peer {
 		all[i] = purge.Peer{
 			Name: member.Name, Self: member.Self, Reachable: member.StreamUp, Left: member.Status == cluster.Left, Gone: member.DeclaredGone,
 			Alive: member.Status == cluster.Alive || member.Status == cluster.Suspect, FirstRelease: member.Release == 0, SupportsComparison: member.Release >= 2,
-			Full: member.Report.PurgesFull, SweepPercent: member.Report.SweepPercent,
+			Full: member.Report.PurgesFull, SweepPercent: member.Report.SweepPercent, LeftUnconfirmed: member.LeftUnconfirmed,
 		}
 	}
 	return all

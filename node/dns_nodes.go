@@ -47,12 +47,16 @@ func (n *node) membersAsDNSNodes() []dnsgeo.Node {
 }
 
 // dnsNodes converts the members that have not left to DNS nodes. lags gives, by node name, how long a
-// node has lacked a purge.
+// node has lacked a purge. Fenced nodes are ready, so they are excluded only while another node is available.
 func dnsNodes(members []cluster.Member, lags map[string]time.Duration) []dnsgeo.Node {
 	nodes := make([]dnsgeo.Node, 0, len(members))
-	for i := range members {
-		if members[i].Status != cluster.Left {
-			converted := dnsNode(&members[i])
+	available := slices.ContainsFunc(members, func(m cluster.Member) bool { return m.Status != cluster.Left && dnsNode(&m).Excluded == "" })
+	for _, m := range members {
+		if m.Phase == cluster.Fenced && !available {
+			m.Phase = cluster.Serving
+		}
+		if m.Status != cluster.Left {
+			converted := dnsNode(&m)
 			converted.Lag = lags[converted.Name]
 			nodes = append(nodes, converted)
 		}

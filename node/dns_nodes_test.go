@@ -72,12 +72,16 @@ func TestDNSNodes(t *testing.T) {
 		}},
 		"nothing listens": {func(m *cluster.Member) { m.Report.Probes[0].OK, m.Report.Probes = false, m.Report.Probes[:1] }, away("unhealthy: its listeners fail the node's own health checks")},
 	} {
-		if diff := cmp.Diff([]dnsgeo.Node{node(c.node)}, dnsNodes([]cluster.Member{member(c.member)}, nil), cmpopts.EquateComparable(netip.Addr{})); diff != "" {
+		if diff := cmp.Diff([]dnsgeo.Node{node(c.node), node(nil)}, dnsNodes([]cluster.Member{member(c.member), member(nil)}, nil), cmpopts.EquateComparable(netip.Addr{})); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", name, diff)
 		}
 	}
 	if got := dnsNodes([]cluster.Member{member(func(m *cluster.Member) { m.Status = cluster.Left })}, nil); len(got) != 0 {
 		t.Errorf("a node that left: %v", got)
+	}
+	fenced, dead := member(func(m *cluster.Member) { m.Phase = cluster.Fenced }), member(func(m *cluster.Member) { m.Status, m.Phase = cluster.Dead, cluster.Fenced })
+	if got := dnsNodes([]cluster.Member{fenced, dead}, nil); got[0].Excluded != "" || got[1].Excluded != dnsgeo.ExcludedDead {
+		t.Errorf("a fenced node is excluded as %q and a dead one as %q, want only the fenced one in answers", got[0].Excluded, got[1].Excluded)
 	}
 	lags := map[string]time.Duration{"fra-1": 11 * time.Second, "other": time.Hour}
 	if got := dnsNodes([]cluster.Member{member(nil)}, lags); got[0].Lag != 11*time.Second {

@@ -115,6 +115,9 @@ func (m *machine) receivePosition(p *peer, msg *positionMessage) {
 	if msg.isFullPosition {
 		m.confirmLogs(p, msg)
 	}
+	if complete && p.Reachable && p.isMember() && !msg.fenced {
+		m.comparedWithSynced = true
+	}
 	if complete && p.Reachable && !p.positionsCompared {
 		p.positionsCompared = true
 		m.onFirstComparison(p, missed > 0)

@@ -105,6 +105,10 @@ func (s *Replicator) addPeerStates(r *Receipt) {
 		incomplete = s.machine.membershipIncomplete()
 		s.mu.Unlock()
 		for _, state := range states {
+			if state.state == left {
+				r.Left = append(r.Left, state.name)
+				continue
+			}
 			n := Node{Name: state.name, State: state.state}
 			if state.at != 0 {
 				n.At = time.UnixMilli(state.at).UTC()

@@ -47,8 +47,8 @@ type message struct {
 type positionMessage struct {
 	ownLog         Incarnation // the sender's source ID
 	isFullPosition bool        // it lists all logs in which the receiver may be behind
-	fenced         bool
-	time           int64 // the sender's clock, in Unix milliseconds
+	fenced         bool        // the sender is fenced, or not yet synced
+	time           int64       // the sender's clock, in Unix milliseconds
 	logs           []logPosition
 	// isComparison is set for kindComparison. A full comparison lists the logs that its recipient has
 	// not confirmed. recipientLog is that recipient's source ID, or zero if the list is complete for

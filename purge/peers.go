@@ -20,6 +20,8 @@ type Peer struct {
 	Alive, Reachable bool
 	// Left is set if the node left cleanly, and Gone if an operator declared it gone.
 	Left, Gone bool
+	// LeftUnconfirmed is set if this node has not been unfenced since the node left.
+	LeftUnconfirmed bool
 	// FirstRelease is set if the node runs the first release, which matches purged URLs byte by byte.
 	FirstRelease bool
 	// SupportsComparison is set if the node reads and sends kindComparison. Earlier releases list only
@@ -156,7 +158,7 @@ type nodeState struct {
 	at    int64 // Unix milliseconds; 0 if unknown or not yet reached
 }
 
-// peerStates returns the state of a purge on each peer. It omits peers that left without applying it.
+// peerStates returns the state of a purge on each peer.
 func (m *machine) peerStates(source EntryID, createdAt time.Time) []nodeState {
 	var all []nodeState
 	// Nodes no longer report a retired log of that age. A node that missed the purge was absent for so
@@ -170,7 +172,7 @@ func (m *machine) peerStates(source EntryID, createdAt time.Time) []nodeState {
 		case at != nil && at.highestNumber >= source.Number:
 			s.state, s.at = Applied, at.appliedAt(source.Number)
 		case p.Left:
-			continue // if it returns, it catches up before it serves
+			s.state = left
 		case p.Gone:
 			s.state = Gone
 		case at != nil && at.enforcedUpTo >= source.Number:

@@ -25,6 +25,8 @@ const (
 	Unreachable State = "unreachable"
 	// Gone means that an operator has declared the node gone, so purges do not wait for it.
 	Gone State = "gone"
+	// left means that the node stopped cleanly without the purge. Receipts list it under Left.
+	left State = "left"
 
 	// Applied means that the node no longer serves the purged responses.
 	Applied State = "applied"
@@ -66,6 +68,8 @@ type Receipt struct {
 	Local bool `json:"local,omitempty"`
 	// Nodes lists the state on this node, followed by the peers that Replicator adds.
 	Nodes []Node `json:"nodes"`
+	// Left names the nodes that have left without the purge. Convergence does not wait for them.
+	Left []string `json:"left,omitempty"`
 }
 
 // EntryAt is a purge's position in its source log, and its local order.

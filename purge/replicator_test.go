@@ -20,6 +20,7 @@ type fakeCluster struct {
 	nodes        map[string]*fakeMesh
 	isolated     map[string]bool // nodes that can neither send nor receive
 	full         string          // name of a node that reports a full backlog
+	left         string          // name of a node that has left
 	firstRelease string          // name of a node that runs the first release
 	delay        time.Duration   // how long each message travels
 }
@@ -44,7 +45,7 @@ func (n *fakeMesh) Peers() []Peer {
 	for name := range n.cluster.nodes {
 		if name != n.name {
 			up := !n.cluster.isolated[name] && !n.cluster.isolated[n.name]
-			all = append(all, Peer{Name: name, Alive: up, Reachable: up, Full: name == n.cluster.full, SweepPercent: 40, FirstRelease: name == n.cluster.firstRelease, SupportsComparison: name != n.cluster.firstRelease && n.name != n.cluster.firstRelease})
+			all = append(all, Peer{Name: name, Alive: up, Reachable: up, Left: name == n.cluster.left, Full: name == n.cluster.full, SweepPercent: 40, FirstRelease: name == n.cluster.firstRelease, SupportsComparison: name != n.cluster.firstRelease && n.name != n.cluster.firstRelease})
 		}
 	}
 	return all

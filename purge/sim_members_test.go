@@ -9,10 +9,69 @@ func (s *sim) updateMembers(n *simNode) {
 	all := []Peer{{Name: n.name, Self: true, Gone: n.name == s.goneNodeName}}
 	for _, other := range s.nodes {
 		if other != n && n.members[other.name] {
-			all = append(all, Peer{Name: other.name, Gone: other.name == s.goneNodeName, Alive: n.reachable[other.name], Reachable: n.reachable[other.name], SupportsComparison: !n.oldRelease && !other.oldRelease})
+			d := n.departures[other.name]
+			if d.unconfirmed && !n.machine.fenced && n.machine.membershipReceived {
+				d.unconfirmed = false
+				n.departures[other.name] = d
+			}
+			all = append(all, Peer{Name: other.name, Left: d.left, LeftUnconfirmed: d.unconfirmed, Gone: other.name == s.goneNodeName, Alive: n.reachable[other.name], Reachable: n.reachable[other.name], SupportsComparison: !n.oldRelease && !other.oldRelease})
 		}
 	}
 	s.step(n, event{kind: evPeers, peers: all, ok: n.discoveringPeers})
+}
+
+// simDeparture says whether one process of a member has left.
+type simDeparture struct {
+	startCount        int
+	left, unconfirmed bool
+}
+
+// hear records news of a member, unless the node has later news.
+func (n *simNode) hear(name string, news simDeparture) {
+	if d := n.departures[name]; news.startCount > d.startCount || news.startCount == d.startCount && news.left && !d.left {
+		n.departures[name] = simDeparture{news.startCount, news.left, news.left}
+	}
+}
+
+// stopCleanly stops nodes at the same moment. Each announces that to the nodes that it reaches, including
+// those that stop with it.
+func (s *sim) stopCleanly(which ...int) {
+	if !s.stopsCleanly {
+		s.stopsCleanly = true
+		s.spreadDepartures()
+	}
+	for _, i := range which {
+		n := s.nodes[i]
+		for _, other := range s.nodes {
+			if s.connected(n, other) && other.reachable[n.name] {
+				other.hear(n.name, simDeparture{startCount: n.startCount, left: true})
+				other.reachable[n.name] = false
+			}
+		}
+	}
+	for _, i := range which {
+		s.crash(s.nodes[i], false)
+	}
+	for _, n := range s.nodes {
+		if n.up {
+			s.updateMembers(n)
+		}
+	}
+}
+
+// spreadDepartures is the gossip about arrivals and departures among the nodes that are connected.
+func (s *sim) spreadDepartures() {
+	for range s.nodes {
+		for _, from := range s.nodes {
+			for _, to := range s.nodes {
+				if s.connected(from, to) && to.reachable[from.name] {
+					for name, news := range from.departures {
+						to.hear(name, news)
+					}
+				}
+			}
+		}
+	}
 }
 
 func (s *sim) declareGone(name string) {
@@ -25,6 +84,14 @@ func (s *sim) declareGone(name string) {
 // exchangeMembers merges the member lists of two nodes that have just connected, and of all nodes
 // connected to them.
 func (s *sim) exchangeMembers(a, b *simNode) {
+	if s.stopsCleanly {
+		s.spreadDepartures()
+		for _, n := range s.nodes {
+			if n.up {
+				defer s.updateMembers(n)
+			}
+		}
+	}
 	if a.discoveringPeers, b.discoveringPeers = false, false; !slices.ContainsFunc(s.nodes, func(n *simNode) bool { return len(n.members) < len(s.nodes) }) {
 		s.updateMembers(a) // the other nodes already know all members
 		s.updateMembers(b)
@@ -56,14 +123,20 @@ func (s *sim) exchangeMembers(a, b *simNode) {
 }
 
 // recordGuaranteeForAll records that a converged receipt covers every member known to the reporting
-// node or its reachable peers.
-func (s *sim) recordGuaranteeForAll(by *simNode, p *simPurge) {
+// node or its reachable peers. If a departed node is running again, it covers what that node fetched
+// before its start.
+func (s *sim) recordGuaranteeForAll(by *simNode, p *simPurge, departed map[string]bool) {
+	s.receiptsWithLeftCount += min(1, len(departed))
 	for _, member := range s.nodes {
 		if member != by && !by.reachable[member.name] {
 			continue
 		}
 		for name := range member.members {
-			s.recordPurgeGuarantee(name, p)
+			covered := *p
+			if n := s.byName[name]; departed[name] && n.up {
+				covered.createdAt = min(p.createdAt, n.startedAt)
+			}
+			s.recordPurgeGuarantee(name, &covered)
 		}
 	}
 }

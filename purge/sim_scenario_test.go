@@ -166,6 +166,12 @@ func runScenarioWith(t testing.TB, seed uint64, mode barrierMode, images bool) *
 		}
 		s.randomPeerFetch(n)
 	}
+	s.healAndCheck()
+	return s
+}
+
+// healAndCheck starts and connects all nodes, and checks that they converge.
+func (s *sim) healAndCheck() {
 	clear(s.partitionSide)
 	for _, n := range s.nodes {
 		if !n.up && s.failure == "" {
@@ -187,7 +193,6 @@ func runScenarioWith(t testing.TB, seed uint64, mode barrierMode, images bool) *
 	for _, n := range s.nodes {
 		s.fenceCount, s.fullPurgeCount = s.fenceCount+n.log.stats.Fences.Load(), s.fullPurgeCount+n.log.stats.Adopted.Load()
 	}
-	return s
 }
 
 // describeDivergence describes why the nodes have not converged, or returns "".

@@ -29,8 +29,10 @@ type simNode struct {
 	machine                *machine
 	clockSkew              time.Duration // offset of the node's clock
 	reachable              map[string]bool
-	members                map[string]bool // kept across restarts
-	discoveringPeers       bool            // the node has not received a member list yet
+	members                map[string]bool         // kept across restarts
+	departures             map[string]simDeparture // the latest news of each member; kept across restarts
+	startedAt              int                     // sim.contentClock time
+	discoveringPeers       bool                    // the node has not received a member list yet
 	batch                  []*pendingPurge
 	reportedPositions      map[Incarnation]uint64 // the highest positions that it has sent
 	reportedCatchUpTargets map[Incarnation]uint64 // the highest catch-up targets that it has sent while fenced
@@ -109,6 +111,8 @@ type sim struct {
 	listedNodeCount, convergedReceiptCount int
 	snapshots                              []*simSnapshot
 	sharing                                simSharing
+	stopsCleanly                           bool // a node has left, so nodes gossip about departures
+	receiptsWithLeftCount                  int
 }
 
 var simEpoch = time.Unix(1_800_000_000, 0)
@@ -183,8 +187,10 @@ func (s *sim) start(n *simNode) {
 	s.checkRecoveredState(n)
 	n.reachable, n.discoveringPeers = map[string]bool{}, !s.standalone
 	if l.Fresh() {
-		n.members = map[string]bool{n.name: true}
+		n.members, n.departures = map[string]bool{n.name: true}, map[string]simDeparture{}
 	}
+	s.contentClock++
+	n.startedAt, n.departures[n.name] = s.contentClock, simDeparture{startCount: n.startCount}
 	s.updateMembers(n)
 	var tick func()
 	ticks := 0
@@ -510,18 +516,21 @@ func (s *sim) checkReceipts(n *simNode) {
 			if !n.machine.isAppliedOrInFlight(p.source) {
 				continue
 			}
-			converged := true
+			converged, departed := true, map[string]bool{}
 			for _, state := range n.machine.peerStates(p.source, p.wallTime) {
-				if state.state == Applied || state.state == Fenced {
+				switch state.state {
+				case Applied, Fenced:
 					s.recordPurgeGuarantee(state.name, p)
 					s.listedNodeCount++
-				} else {
+				case left:
+					departed[state.name] = true
+				default:
 					converged = false
 				}
 			}
 			if converged && !n.machine.membershipIncomplete() {
 				s.convergedReceiptCount++
-				s.recordGuaranteeForAll(n, p)
+				s.recordGuaranteeForAll(n, p, departed)
 			}
 		}
 	}

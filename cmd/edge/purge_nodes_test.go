@@ -1,6 +1,7 @@
 package main
 
 import (
+	"io"
 	"strings"
 	"testing"
 	"time"
@@ -49,5 +50,18 @@ func TestPurgeWaitShowsNodes(t *testing.T) {
 		if shown := strings.Contains(out.String(), "\nNODE  STATE  SINCE (NODE'S CLOCK)\nedge  swept  -\n"); shown != test.shown {
 			t.Errorf("%+v: %s", test, &out)
 		}
+	}
+}
+
+func TestPurgeNamesTheNodesThatHaveLeft(t *testing.T) {
+	var out strings.Builder
+	printer := &receiptPrinter{waitForNodes: true, stdout: &out, progress: io.Discard}
+	for _, left := range []string{`["n3"]`, `["n2", "n3"]`} {
+		if err := printer.add([]byte(`{"nodes": [{"node": "n1", "state": "applied"}], "left": `+left+`}`), 1); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := printer.close(); err != nil || !strings.Contains(out.String(), "1 of 1") || strings.Count(out.String(), "have left: n2, n3;") != 1 {
+		t.Errorf("%v\n%s\nwant 1 of 1 nodes, and n2 and n3 named once", err, &out)
 	}
 }
