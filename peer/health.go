@@ -219,6 +219,16 @@ func (p *Peers) Observe(r *message.Request, failed bool) {
 	}
 }
 
+// FetchedSince reports whether another node has reached the origin for this one since t.
+func (p *Peers) FetchedSince(origin string, t time.Time) bool {
+	for _, m := range p.memberSnapshot.Load().members {
+		if m.originHealth.forOrigin(origin).succeededSince(t) {
+			return true
+		}
+	}
+	return false
+}
+
 // Recheck implements cache.Peers.
 func (p *Peers) Recheck(origin string, request func() *cache.PeerRequest) {
 	for _, m := range p.memberSnapshot.Load().members {

@@ -19,8 +19,9 @@ type endpoint struct {
 	picks               uint64
 	failures            uint64
 	consecutiveFailures int
-	lastErr             error // error of the last failure; may be nil
-	currentWeight       int64 // for smooth weighted round robin
+	lastErr             error     // error of the last failure; may be nil
+	failedAt, probedAt  time.Time // of the last failed request and the last health check
+	currentWeight       int64     // for smooth weighted round robin
 	latency             latency
 	breaker             breaker
 	unresponsive        unresponsivePeriod

@@ -132,7 +132,7 @@ func (p *Pool) recordProbe(e *endpoint, err error, h *Health, first bool) {
 	}
 	e.endFirstCheck()
 	first = first || !e.probed
-	e.probed, e.probeErr = true, ""
+	e.probed, e.probedAt, e.probeErr = true, time.Now(), ""
 	if err != nil {
 		e.probeErr = err.Error()
 	}

@@ -116,7 +116,7 @@ func (l *Lease) Observe(o Outcome) {
 		if o.Failed {
 			e.failures++
 			e.consecutiveFailures++
-			e.lastErr = o.Err
+			e.lastErr, e.failedAt = o.Err, now
 		} else {
 			e.consecutiveFailures = 0
 		}
