@@ -30,7 +30,7 @@ func (n *node) openOperations(cfg *config.Config) {
 }
 
 func (n *node) viewOperations() view.Operations {
-	return view.Operations{Measures: n.measures.Digest(), Notifies: n.notifier.Works()}
+	return view.Operations{Measures: n.measures.Digest(), Notifies: n.notifier.Works(), Starting: n.notifier.IsStarting()}
 }
 
 // operationsForAdmin returns nil while the node starts, and on a DNS-only node.

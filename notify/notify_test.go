@@ -29,12 +29,17 @@ type story struct {
 
 	mu       sync.Mutex
 	survey   view.Survey
+	defers   bool // another node is the sender
 	status   int
 	requests []time.Time
 	received []message
 }
 
-func (s *story) IsNotifier(context.Context) bool { return true }
+func (s *story) IsNotifier(context.Context) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return !s.defers
+}
 
 func (s *story) Survey(context.Context) view.Survey {
 	s.mu.Lock()
@@ -45,6 +50,9 @@ func (s *story) Survey(context.Context) view.Survey {
 func (s *story) RoundTrip(r *http.Request) (*http.Response, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if r.ContentLength >= 32<<10 {
+		s.t.Errorf("got a request of %d bytes, want less than 32 KiB", r.ContentLength)
+	}
 	var m message
 	err := json.NewDecoder(r.Body).Decode(&m)
 	if s.requests = append(s.requests, time.Now()); s.status == 200 {
@@ -164,6 +172,69 @@ func TestFlappingProblemIsReportedOnce(t *testing.T) {
 	})
 }
 
+func TestShortOutagesAddUpAndEndSlowly(t *testing.T) {
+	tell(t, func(s *story) {
+		for range 20 {
+			s.during(40*time.Second, outage)
+			s.during(2 * time.Minute)
+		}
+		s.want("outage began")
+		s.during(4 * time.Minute)
+		s.want("outage ended")
+
+		s.during(40*time.Second, outage)
+		s.during(2 * time.Minute)
+		s.during(time.Hour, outage)
+		s.during(70 * time.Second)
+		s.want("outage began", "outage ended")
+	})
+}
+
+func TestRareShortOutagesSendNothing(t *testing.T) {
+	tell(t, func(s *story) {
+		for range 20 {
+			s.during(50*time.Second, outage)
+			s.during(6 * time.Minute)
+		}
+		s.want()
+	})
+}
+
+func TestSenderThatKeepsCrashing(t *testing.T) {
+	tell(t, func(s *story) {
+		if !s.IsStarting() || !s.Works() {
+			s.t.Error("want a new process to have a working webhook, and others not to rely on it")
+		}
+		turns := func(n int, away time.Duration) {
+			for range n {
+				s.defers = false
+				s.during(50*time.Second, outage)
+				s.defers = true
+				s.during(away, outage)
+			}
+		}
+		turns(3, time.Hour)
+		s.want()
+		turns(3, 50*time.Second)
+		s.want("outage began")
+		if s.IsStarting() {
+			s.t.Error("want others to rely on an old process")
+		}
+	})
+}
+
+func TestNoKindDisplacesAnother(t *testing.T) {
+	tell(t, func(s *story) {
+		more := view.Problem{What: "more", Kind: "origin NAME", Omitted: 1}
+		for i := range 300 {
+			s.during(70*time.Second, warning("origin NAME").About(fmt.Sprint(i)), more)
+		}
+		s.received = nil
+		s.during(2*time.Minute, more, outage, warning("disk NAME").About("a"))
+		s.want("outage began, disk a began")
+	})
+}
+
 func TestSilenceResolvesNothing(t *testing.T) {
 	tell(t, func(s *story) {
 		s.during(2*time.Minute, warning("disk", "b"))
@@ -226,7 +297,7 @@ func TestHostileTextStaysText(t *testing.T) {
 	tell(t, func(s *story) {
 		hostile := "`<!channel> @everyone &lt; [a](https://a.test)\nRESOLVED \x1b\xff\u202e" + strings.Repeat("é", 5000)
 		var all []view.Problem
-		for i := range trackedMax + 1 {
+		for i := range trackedWithoutKindMax + 1 {
 			all = append(all, view.Problem{Level: view.Warning, What: fmt.Sprint(i, hostile[:70]), Detail: hostile})
 		}
 		s.during(70*time.Second, all...)
@@ -240,8 +311,15 @@ func TestHostileTextStaysText(t *testing.T) {
 				s.t.Errorf("want one code span, got %s", line)
 			}
 		}
-		if len(m.Changes) != trackedMax || s.stats.Skipped.Load() == 0 {
-			s.t.Errorf("got %d changes, want %d and the rest counted", len(m.Changes), trackedMax)
+		s.during(time.Hour) // the rest is reported as ended
+		changes := map[string]bool{}
+		for _, m := range s.received {
+			for _, c := range m.Changes {
+				changes[c.What] = true
+			}
+		}
+		if len(changes) != trackedWithoutKindMax || s.stats.Skipped.Load() == 0 {
+			s.t.Errorf("got %d changes, want %d and the rest counted", len(changes), trackedWithoutKindMax)
 		}
 	})
 }

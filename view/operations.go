@@ -11,6 +11,7 @@ import (
 type Operations struct {
 	Measures string // a digest of those in force
 	Notifies bool   // the node has a webhook, and its last message did not fail
+	Starting bool   `json:",omitempty"` // it has not yet run for notify.after
 }
 
 // NodesWithout returns the running members for which has is false, with lack as the reason, and those that cannot tell.
@@ -30,13 +31,14 @@ func (v *View) NodesWithout(ctx context.Context, has func(Operations) bool, lack
 	return reasons
 }
 
-// IsNotifier reports whether no reachable node with a lower name sends notifications. It usually asks only one.
+// IsNotifier reports whether no reachable node with a lower name can be relied on to send notifications.
+// It usually asks only one.
 func (v *View) IsNotifier(ctx context.Context) bool {
 	for _, m := range v.cfg.Members() {
 		if m.Self {
 			break
 		}
-		if o := v.queryNodes(ctx, []Member{m}, &query{Operations: true})[0].Operations; o != nil && o.Notifies {
+		if o := v.queryNodes(ctx, []Member{m}, &query{Operations: true})[0].Operations; o != nil && o.Notifies && !o.Starting {
 			return false
 		}
 	}
