@@ -60,6 +60,46 @@ func TestServerErrorsAreReportedAsProblems(t *testing.T) {
 	}
 }
 
+func TestErrorsOfAModeratelyBusyHost(t *testing.T) {
+	for name, c := range map[string]struct {
+		fails func(request int) bool // of 180 in a minute
+		want  int
+	}{
+		"one in ten":          {func(i int) bool { return i%10 == 0 }, 1},
+		"a deploy that ended": {func(i int) bool { return i > 60 && i < 120 || i == 175 }, 0},
+		"3 % with a cluster":  {func(i int) bool { return i%40 == 0 || i == 175 }, 0},
+	} {
+		var h history
+		var total HostCounters
+		for i := range 180 {
+			if total.Requests++; c.fails(i) {
+				total.Errors++
+			}
+			if i%3 == 2 {
+				h.add(func(host func(string, HostCounters)) Counters { host("a.test", total); return Counters{} }, new(recorder))
+			}
+		}
+		checkEqual(t, name, len(h.errorProblems()), c.want)
+	}
+}
+
+func TestIntervalKeepsTheReasonOfMostRequests(t *testing.T) {
+	n := &testNode{View: New(Config{})}
+	refused, stored := request(Uncacheable, "/page"), request(Fetched, "/page")
+	refused.Status, stored.TTL = 403, 60
+	n.recordRequests(1, stored)
+	n.recordRequests(40, refused)
+	n.recordRequests(1, stored)
+	why := map[string]string{}
+	for _, row := range n.IntervalRows(false) {
+		why[row.List] = row.Why
+	}
+	checkEqual(t, "past fetches", why["fetches"], "status 403, "+Reason("private"))
+	checkEqual(t, "past errors", why["errors"], "status 403, "+Reason("private"))
+	checkEqual(t, "live fetches", n.topRowsOf(byFetches, "")[0].Why, "fresh for only 60 s")
+	checkEqual(t, "reasons", n.topRowsOf(byReasons, "")[1].PerMinute, 2.0)
+}
+
 func TestReasonsIncludeStatusAndVary(t *testing.T) {
 	n := &testNode{View: New(Config{})}
 	missing, variant := request(Uncacheable, "/logo.png"), request(Fetched, "/article")

@@ -31,19 +31,29 @@ func (h *hostHistory) rateWindowTotals(second int) (from, to HostCounters) {
 	return h.secondSnapshots[(second+1)%len(h.secondSnapshots)], h.secondSnapshots[second%len(h.secondSnapshots)]
 }
 
+// errorsSince returns the 5xx responses that maintenance did not cause, and all responses.
+func (c HostCounters) errorsSince(from HostCounters) (errors, requests uint64) {
+	errors = c.Errors - from.Errors
+	return errors - min(errors, c.Maintenance-from.Maintenance), c.Requests - from.Requests
+}
+
+func isFailing(errors, requests uint64) bool {
+	return errors >= errorsMin && ratio(errors, requests) >= warningErrorRatio
+}
+
 // errorProblems reports the hosts whose clients get 5xx responses.
 func (h *history) errorProblems() (all []Problem) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for name, past := range h.hosts {
 		from, to := past.rateWindowTotals(h.uptimeSeconds)
-		window := "10 s"
+		minuteAgo, window := past.minuteSnapshots[(h.uptimeSeconds/rateWindowSeconds+1)%len(past.minuteSnapshots)], "10 s"
 		if to.Requests-from.Requests < shortWindowRequestsMin {
-			from, window = past.minuteSnapshots[(h.uptimeSeconds/rateWindowSeconds+1)%len(past.minuteSnapshots)], "minute"
+			from, window = minuteAgo, "minute"
 		}
-		errors, requests := to.Errors-from.Errors, to.Requests-from.Requests
-		errors -= min(errors, to.Maintenance-from.Maintenance)
-		if name == "" || errors < errorsMin || ratio(errors, requests) < warningErrorRatio {
+		// The minute may supply the number of errors. The ratio must still hold now, so that a problem ends soon.
+		errors, requests := to.errorsSince(from)
+		if name == "" || ratio(errors, requests) < warningErrorRatio || (errors < errorsMin && !isFailing(to.errorsSince(minuteAgo))) {
 			continue
 		}
 		level, amount := Warning, "some"

@@ -75,6 +75,7 @@ func (c *recorder) init() {
 	c.watches.Store(new([]*watch))
 	c.topLists.init()
 	c.intervalLists.init()
+	c.intervalLists.byMajority = true
 	c.uncacheableCounts = uncacheableCounts{}
 }
 

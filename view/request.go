@@ -268,7 +268,7 @@ func (g *ring) add(from *Request) {
 	keep(&r.Scheme, 8)
 	keep(&r.Host, 128)
 	keep(&r.Target, 448)
-	keep(&r.UserAgent, 160)
+	keep(&r.UserAgent, 224) // crawlers put their name last
 	keep(&r.Referrer, 256)
 }
 

@@ -10,7 +10,6 @@ import (
 	"hash/maphash"
 	"math"
 	"math/bits"
-	"net/http"
 	"slices"
 	"strings"
 	"unsafe"
@@ -47,6 +46,7 @@ type topLists struct {
 	seed       maphash.Seed
 	lists      [listCount]topList
 	parameters [topSlots]parameters // indexed like the slots of the byFetches list
+	byMajority bool                 // a slot keeps the diagnosis of most requests, instead of the latest
 	queryBuf   []byte               // a buffer for the part of a query that is in the key
 }
 
@@ -66,8 +66,9 @@ type topSlot struct {
 	hitCount              float64 // the part of count that was hits
 	sharedCount           float64 // the part that shared a fetch
 	fetchMS, timedFetches float64 // sum and number of fetch times
-	diagnosis                     // from the latest request
-	latestTTL             int64   // TTL of the latest response, or -1 if it was not stored
+	diagnosis                     // see diagnose
+	votes                 float64 // the lead of that diagnosis over all others
+	latestTTL             int64   // TTL of the latest response with that diagnosis, or -1 if it was not stored
 	queryHashBits         uint64  // one bit per query hash
 }
 
@@ -84,13 +85,13 @@ func (t *topLists) add(r *Request, weight float64) {
 	path, query, _ := strings.Cut(r.Target, "?")
 	path = cmp.Or(path, "(malformed)")
 	if r.failed() && r.Kind != Hit { // failures are rare and important, so all are counted
-		t.count(byErrors, r, path, 1).diagnosis = r.diagnose()
+		t.diagnose(t.count(byErrors, r, path, 1), r, 1)
 	}
 	if weight == 0 {
 		return
 	}
-	if (r.Status == http.StatusNotFound || r.Status == http.StatusGone) && r.Kind != Local && !r.failed() {
-		t.count(byErrors, r, path, weight).diagnosis = r.diagnose()
+	if r.Status/100 == 4 && r.Kind != Local && !r.failed() {
+		t.diagnose(t.count(byErrors, r, path, weight), r, weight)
 	}
 	if s := t.count(byRequests, r, path, weight); r.Kind == Hit {
 		s.hitCount += weight
@@ -120,9 +121,24 @@ func (t *topLists) add(r *Request, weight float64) {
 	}
 }
 
+// diagnose lets r explain a slot, unless it loses the majority vote (Boyer and Moore, 1981).
+func (t *topLists) diagnose(s *topSlot, r *Request, weight float64) {
+	d := r.diagnose()
+	if d == s.diagnosis {
+		s.votes += weight
+	} else if s.votes -= weight; t.byMajority && s.votes > 0 {
+		return
+	} else {
+		s.votes = -s.votes
+	}
+	if s.diagnosis, s.latestTTL = d, -1; r.Stored {
+		s.latestTTL = max(r.TTL, 0)
+	}
+}
+
 func (t *topLists) addFetch(r *Request, path, query string, weight float64) {
 	s := t.count(byFetches, r, path, weight)
-	s.diagnosis, s.latestTTL = r.diagnose(), -1
+	t.diagnose(s, r, weight)
 	if r.KeyRules != nil && len(query) <= examinedQueryBytesMax {
 		t.queryBuf = r.KeyRules.AppendQuery(t.queryBuf[:0], query)
 		query = unsafe.String(unsafe.SliceData(t.queryBuf), len(t.queryBuf))
@@ -132,13 +148,10 @@ func (t *topLists) addFetch(r *Request, path, query string, weight float64) {
 	}
 	s.queryHashBits |= 1 << (maphash.String(t.seed, query) % 64)
 	t.parameters[s.index].add(t.seed, query[:min(len(query), examinedQueryBytesMax)])
-	if r.Stored {
-		s.latestTTL = max(r.TTL, 0)
-	}
 	if !r.Fetch.Background {
 		s.fetchMS, s.timedFetches = s.fetchMS+weight*millis(r.Fetch.Took), s.timedFetches+weight
 	}
-	t.count(byReasons, r, s.cause, weight)
+	t.count(byReasons, r, r.cause(), weight)
 }
 
 func (t *topLists) count(list int, r *Request, text string, weight float64) *topSlot {
@@ -235,7 +248,11 @@ func (t *topLists) row(list, i int) Row {
 	case list > byErrors:
 		return Row{Key: Printable(key[s.hostEnd:]), PerMinute: s.count}
 	}
-	row := Row{Key: Printable(key), Scheme: "http", PerMinute: s.count, FetchMS: ratio(s.fetchMS, s.timedFetches), Why: Printable(s.withStatus(t.explainFetches(s)))}
+	why := s.reason()
+	if list == byFetches {
+		why = t.explainFetches(s)
+	}
+	row := Row{Key: Printable(key), Scheme: "http", PerMinute: s.count, FetchMS: ratio(s.fetchMS, s.timedFetches), Why: Printable(s.withStatus(why))}
 	if s.isHTTPS {
 		row.Scheme = "https"
 	}
