@@ -1,0 +1,79 @@
+package route
+
+// A new setting compiles even if merge or URLKey omits it. These tests find every setting by reflection.
+
+import (
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// forEachSetting calls test with each key below T, and a T in which only that key is set.
+func forEachSetting[T any](test func(key string, only *T)) {
+	var walk func(prefix string, parent []int, kind reflect.Type)
+	walk = func(prefix string, parent []int, kind reflect.Type) {
+		for field := range kind.Fields() {
+			name, _, _ := strings.Cut(field.Tag.Get("yaml"), ",")
+			switch index := slices.Concat(parent, field.Index); {
+			case name == "-" || !field.IsExported():
+			case field.Type.Kind() == reflect.Struct:
+				walk(prefix+name+".", index, field.Type)
+			default:
+				only := new(T)
+				reflect.ValueOf(only).Elem().FieldByIndex(index).Set(sampleOf(field.Type))
+				test(prefix+name, only)
+			}
+		}
+	}
+	walk("", nil, reflect.TypeFor[T]())
+}
+
+// sampleOf returns a value that is neither zero nor empty, unless it is a struct.
+func sampleOf(kind reflect.Type) reflect.Value {
+	v := reflect.New(kind).Elem()
+	switch kind.Kind() {
+	case reflect.Struct:
+	case reflect.Bool:
+		v.SetBool(true)
+	case reflect.String:
+		v.SetString("sample")
+	case reflect.Pointer:
+		v.Set(sampleOf(kind.Elem()).Addr())
+	case reflect.Slice:
+		v.Set(reflect.Append(v, sampleOf(kind.Elem())))
+	case reflect.Map:
+		v.Set(reflect.MakeMap(kind))
+		v.SetMapIndex(sampleOf(kind.Key()), sampleOf(kind.Elem()))
+	default:
+		v.Set(reflect.ValueOf(7).Convert(kind))
+	}
+	return v
+}
+
+func TestEverySettingIsInherited(t *testing.T) {
+	// host.loadCredentials inherits these instead, as whole checks.
+	credentials := []string{"access.users", "access.users_file", "access.realm", "access.signed", "access.ask", "access.public"}
+	unset := merge(&Policy{}, &Policy{})
+	forEachSetting(func(key string, only *Policy) {
+		own, inherited := merge(&Policy{}, only), merge(only, &Policy{})
+		own.Fallback.Origin, own.Fallback.Pages = "", nil // shorthands, which merge has expanded
+		if reflect.DeepEqual(own, unset) {
+			t.Errorf("merge drops a route's own %s", key)
+		}
+		if got, want := reflect.DeepEqual(inherited, own), !slices.Contains(credentials, key); got != want {
+			t.Errorf("a route inherits %s from its host: %v, want %v; see merge and mergeCache", key, got, want)
+		}
+	})
+}
+
+func TestURLKeyHasEverySettingThatChangesTheURL(t *testing.T) {
+	// These select a variant of a URL. A purge of the URL removes all of its variants.
+	variants := []string{"headers", "cookies", "only"}
+	forEachSetting(func(key string, only *Key) {
+		stored := urlKey(only)
+		if got, want := reflect.DeepEqual(stored.key(), *only), !slices.Contains(variants, key); got != want {
+			t.Errorf("URLKey keeps cache.key.%s: %v, want %v; add it to URLKey, or to the variants here", key, got, want)
+		}
+	})
+}
