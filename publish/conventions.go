@@ -70,7 +70,8 @@ func (c *Change) checkTopFolder(live *manifest) error {
 // after.
 func (c *Change) receiptNote(before, after *manifest) string {
 	var notes []string
-	if folder := topFolder(after.Files); !after.hasIndex("") {
+	// A site that is published only by paths may be the scripts of an application, which serves the pages itself.
+	if folder := topFolder(after.Files); !after.hasIndex("") && (c.Path == "" || before.hasIndex("")) {
 		if notes = append(notes, "there is no top-level index.html, so / returns 404"); folder != "" {
 			notes = append(notes, "all files are in /"+folder+"/")
 		}
