@@ -61,6 +61,7 @@ func TestCachingGuide(t *testing.T) {
 		{"plain", "/page", "wordpress_logged_in_1=x", `stored`},
 		{"login", "/page", "", `stored`},
 		{"login", "/page", "wordpress_logged_in_1=x", `fwd=bypass`},
+		{"login", "/wp-login.php?action=rp&key=1", "_ga=1", `fwd=bypass`},
 		{"login", "/page", "theme=dark", `; hit;`},
 		{"login", "/no-ttl", "_ga=1", `stored`},
 

@@ -27,7 +27,7 @@ hosts:
         cache: {bypass: true}
       - when: # static files are the same for everybody
           path: [/**.css, /**.js, /**.jpg, /**.jpeg, /**.gif, /**.ico, /**.png, /**.svg, /**.mp4, /**.ttf, /**.woff, /**.woff2]
-          not: {path: &private [/status.php, /update.php, /admin/*, /info/*, /flag/*, /**/system/files/*, /cgi**]}
+          not: {path: &private [/status.php, /update.php, /admin/*, /info/*, /flag/*, /**/user/reset/*, /**/system/files/*, /cgi**]}
         cache:
           bypass: false
           freshness:

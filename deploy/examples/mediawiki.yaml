@@ -18,3 +18,10 @@ hosts:
     rules:
       - when: {cookies: ["*_session", "*Token"], not: {path: [/load.php, /resources/*, /images/*]}}
         cache: {bypass: true}
+      # Links in mails work once, so they must not be fetched without cookies first. Add your language's word for Special.
+      - when: {path: ["Special:*"]}
+        cache: {bypass: true}
+      - when: {query: ["title=Special:*"]}
+        cache: {bypass: true}
+      - when: {headers: [Authorization]}
+        cache: {bypass: true}

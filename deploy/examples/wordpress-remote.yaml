@@ -21,6 +21,8 @@ hosts:
           not: {path: [/wp-content/*, /wp-includes/*]}
         cache: {bypass: true}
       - when:
-          path: [/wp-admin/*, /wp-login.php, /wp-cron.php]
+          path: [/wp-admin/*, /wp-login.php, /wp-activate.php, /wp-cron.php, /my-account/*] # with all one-time links
           not: {path: [/wp-admin/css/*, /wp-admin/js/*, /wp-admin/images/*]}
+        cache: {bypass: true}
+      - when: {headers: [Authorization]}
         cache: {bypass: true}

@@ -36,6 +36,8 @@ hosts:
         cache: {bypass: true}
       - when: {cookies: ["comment_author*", "wordpress_logged_in*", wordpress_no_cache, "wp-postpass*", "*_items_in_cart", "wp_woocommerce_session*", PHPSESSID]}
         cache: {bypass: true}
+      - when: {headers: [Authorization]}
+        cache: {bypass: true}
       # Name the extensions that are read from disk: the directory also has the PHP sources.
       - when: {path: [/**.css, /**.js, /**.jpg, /**.jpeg, /**.png, /**.gif, /**.svg, /**.webp, /**.ico, /**.mp4, /**.webm, /**.ttf, /**.woff, /**.woff2]}
         origin: files
