@@ -14,7 +14,8 @@ func startRemoteExample(t *testing.T, name string) *ruleSite {
 		t.Fatal(err)
 	}
 	_, site, _ := strings.Cut(string(example), "\norigins:")
-	return startRuleSite(t, "origins:"+strings.ReplaceAll(site, "http://127.0.0.1:9000", "WEB"))
+	localize := strings.NewReplacer("http://127.0.0.1:9000", "WEB", "http://127.0.0.1:3000", "WEB", "/var/www/wordpress", "DIR")
+	return startRuleSite(t, "origins:"+localize.Replace(site))
 }
 
 func TestRemoteWordPressExample(t *testing.T) {

@@ -73,6 +73,7 @@ origins:
   web: {url: "{{.Origin}}"}
 
 # Websites. The most specific name matches, then its longest route.
+# Next.js, SvelteKit and shops need more settings: see docs/guides/deploy.md.
 hosts:
   - names: [{{.Hosts}}]
     origin: web

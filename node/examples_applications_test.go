@@ -1,0 +1,83 @@
+package node
+
+import "testing"
+
+const wantBypass = " > 200 | Cache-Status: *fwd=bypass*"
+
+// With key.only, a link that is not bypassed is first fetched without cookies, which uses it up.
+func TestExamplesBypassOneTimeLinksAndAuthorization(t *testing.T) {
+	wordpress := []string{"/wp-login.php?action=rp&key=1", "/wp-activate.php?key=1", "/my-account/lost-password/?key=1"}
+	for _, c := range []struct {
+		example, host string
+		links         []string
+	}{
+		{"wordpress", "www.example.com", wordpress},
+		{"wordpress-remote", "www.example.com", wordpress},
+		{"drupal", "www.example.com", []string{"/user/reset/1/2/a", "/user/reset/1/2/a/login", "/de/user/reset/1/2/a/login"}},
+		{"mediawiki", "wiki.example.com", []string{"/wiki/Special:ConfirmEmail/a", "/index.php/Special:InvalidateEmail/a",
+			"/index.php?title=Special:ConfirmEmail/a", "/index.php?title=Special%3AConfirmEmail/a"}},
+	} {
+		t.Run(c.example, func(t *testing.T) {
+			s := startRemoteExample(t, c.example)
+			for _, link := range c.links {
+				s.expect(c.host, "GET "+link+" | Cookie: _ga=1"+wantBypass+" | saw cookie: _ga=1")
+			}
+			s.expect(c.host, "GET /page | Authorization: Basic YTpi"+wantBypass)
+		})
+	}
+}
+
+// The shops mark pages as public, although their prices depend on a cookie.
+func TestShopExamplesKeepCustomerGroupsApart(t *testing.T) {
+	const page = " | X-Say: Cache-Control: public, max-age=7200, s-maxage=7200; Content-Type: text/html"
+	for _, c := range []struct {
+		example           string
+		cookies, bypassed []string
+		outdatedCookie    string // marks a customer's page that was requested without the cookie
+	}{
+		{"shopware", []string{"sw-cache-hash", "sw-currency", "sw-states"}, []string{"/account", "/checkout/cart", "/api/product"}, "sw-dynamic-cache-bypass: 1"},
+		{"magento", []string{"X-Magento-Vary"}, []string{"/customer/account/", "/de/checkout/", "/graphql?query=a"}, "Set-Cookie: X-Magento-Vary=dealer"},
+	} {
+		t.Run(c.example, func(t *testing.T) {
+			s := startRemoteExample(t, c.example)
+			for _, name := range c.cookies {
+				get := "GET /" + name + " | Cookie: session="
+				s.expect("shop.example.com",
+					get+"1; "+name+"=dealer"+page+" > 200 | Cache-Status: *stored | Cache-Control: no-cache",
+					get+"2"+page+" > 200 | Cache-Status: *miss*stored",
+					get+"3; "+name+"=dealer > 200"+wantCacheHit,
+					get+"4 > 200"+wantCacheHit)
+			}
+			for _, path := range c.bypassed {
+				s.expect("shop.example.com", "GET "+path+wantBypass)
+			}
+			s.expect("shop.example.com", "GET /drill | Authorization: Bearer a"+wantBypass,
+				"GET /drill | Cookie: session=1"+page+"; "+c.outdatedCookie+" > 200", "GET /drill > 200 | Cache-Status: *miss*")
+		})
+	}
+}
+
+// The responses have the headers of Next.js 16.5. TestSoakNextJS has the real framework.
+func TestNextJSExample(t *testing.T) {
+	const (
+		static = " | X-Say: Cache-Control: s-maxage=31536000; Content-Type: "
+		short  = " | Cache-Status: *ttl=10; stored | Cache-Control: no-cache"
+		miss   = " > 200 | Cache-Status: *miss*"
+	)
+	startRemoteExample(t, "nextjs").expect("www.example.com",
+		"GET /members | Cookie: session=ann"+static+"text/html > 200 | saw cookie: session=ann"+short,
+		"GET /members | Cookie: _ga=1"+static+"text/html"+miss,
+		"GET /members | Cookie: _ga=2 > 200"+wantCacheHit,
+		"GET /members | Authorization: Bearer a"+wantBypass,
+		"GET /news?_rsc=1"+static+"text/x-component > 200"+short,
+		"GET /_next/data/1/news.json"+static+"application/json > 200"+short,
+		"GET /_next/data/1/news.json | Cookie: session=ann"+miss,
+		// A cart, a preview and a sign-in link reach the origin with their cookies, and are not reused.
+		`GET /api/cart | X-Say: Cache-Control:; Content-Type: application/json; ETag: "1" > 200`,
+		"GET /api/cart | Cookie: cartId=7"+miss+" | saw cookie: cartId=7",
+		"GET /news | Cookie: __prerender_bypass=1 | X-Say: Cache-Control: private; Content-Type: text/html > 200 | Cache-Status: *private | Cache-Control: *private*",
+		"GET /auth/confirm?token=1 | Cookie: _ga=1 | X-Say: Set-Cookie: session=ann > 200 | saw cookie: _ga=1 | Cache-Status: *set-cookie",
+		// Before the first publish, scripts come from the application.
+		"GET /_next/static/a.js | Cookie: session=ann | X-Say: Cache-Control: max-age=31536000 > 200 | unseen cookie",
+		"GET /_next/static/a.js | Cookie: session=bob > 200"+wantCacheHit)
+}
