@@ -120,6 +120,7 @@ check-basic:
 
 check check-basic: export GOGC = 200
 check: check-basic check-shell
+	tools/eslint.sh
 	$(GO) mod tidy -diff
 	$(TOOL) actionlint .github/workflows/*.yml
 	$(TOOL) staticcheck ./...
