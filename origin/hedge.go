@@ -89,8 +89,12 @@ func (c *call) pickHedge() *attempt {
 	return t
 }
 
-// makeCancelable gives the attempt its own context.
-func (t *attempt) makeCancelable() { t.ctx, t.cancel = context.WithCancel(t.ctx) }
+// makeCancelable gives the attempt its own context, unless it has one.
+func (t *attempt) makeCancelable() {
+	if t.cancel == nil {
+		t.ctx, t.cancel = context.WithCancel(t.ctx)
+	}
+}
 
 func (c *call) runHedgedAttempt(t *attempt, results chan<- *attempt) {
 	c.attemptEndpoint(t)

@@ -39,8 +39,9 @@ func (a *responseBody) Read(p []byte) (int, error) {
 	if a.err != nil {
 		return 0, a.err
 	}
+	a.attempt.watch.beginWait()
 	n, err := a.ReadCloser.Read(p)
-	if err == nil {
+	if a.attempt.watch.endWait(); err == nil {
 		return n, nil
 	}
 	if err != io.EOF {

@@ -36,6 +36,7 @@ type endpoint struct {
 	healthChangedAt time.Time // when healthy last changed, or when the endpoint was added
 	contraryProbes  int       // consecutive probes that contradict healthy
 	probeErr        string
+	freeze          freeze
 	slowStartBegan  time.Time // when slow start began; zero if not in slow start
 	// generation is Pool.generation at the time the endpoint was added, or 0 once it has recovered from
 	// an outage.

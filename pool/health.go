@@ -5,6 +5,7 @@ package pool
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
 	"net"
 	"slices"
@@ -113,6 +114,7 @@ func (e *endpoint) resetHealth() {
 		e.healthy, e.healthChangedAt = true, time.Now()
 	}
 	e.probed, e.contraryProbes, e.probeErr = false, 0, ""
+	e.freeze.set(false)
 }
 
 // recordProbe records the result of a health check. first is true for the first check with the current
@@ -136,7 +138,8 @@ func (p *Pool) recordProbe(e *endpoint, err error, h *Health, first bool) {
 	if err != nil {
 		e.probeErr = err.Error()
 	}
-	if (err == nil) == e.healthy {
+	timedOut := errors.Is(err, errNoResponse)
+	if e.freeze.set(timedOut && !e.healthy); (err == nil) == e.healthy {
 		e.contraryProbes = 0
 		p.mu.Unlock()
 		return
@@ -158,6 +161,7 @@ func (p *Pool) recordProbe(e *endpoint, err error, h *Health, first bool) {
 		e.breaker.openUntil = now // if the breaker is open, allow a trial immediately
 	} else {
 		e.outages.markedDown++
+		e.freeze.set(timedOut)
 	}
 	p.mu.Unlock()
 	if up {

@@ -24,6 +24,8 @@ const (
 	probeHeaderMax = 16 << 10
 )
 
+var errNoResponse = errors.New("no response")
+
 // Probe describes a health check. The zero value only opens a TCP connection.
 type Probe struct {
 	HTTP         bool
@@ -62,7 +64,7 @@ func (p Probe) withHealth(h Health) Probe {
 func (p Probe) Check(ctx context.Context, address string) error {
 	if p.Timeout > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeoutCause(ctx, p.Timeout, fmt.Errorf("no response within %v", p.Timeout))
+		ctx, cancel = context.WithTimeoutCause(ctx, p.Timeout, fmt.Errorf("%w within %v", errNoResponse, p.Timeout))
 		defer cancel()
 	}
 	var err error
