@@ -182,6 +182,9 @@ func (p *Peers) recordOutcome(m *member, q *cache.PeerRequest, start time.Time, 
 		}
 		return cache.RetryNever
 	}
+	if err == nil && wasThrottled(resp) {
+		return cache.RetryNever
+	}
 	outage := own.inOutage()
 	suspect := failed && !outage && !owner.succeededSince(start)
 	if suspect {
@@ -202,6 +205,12 @@ func (p *Peers) recordOutcome(m *member, q *cache.PeerRequest, start time.Time, 
 func hasRetryAfter(resp *cache.PeerResponse) bool {
 	_, ok := message.Get(resp.Fields, "retry-after")
 	return ok
+}
+
+// wasThrottled reports whether the owner sent a stale response because the origin answered 429.
+func wasThrottled(resp *cache.PeerResponse) bool {
+	statuses := message.Values(resp.Fields, "cache-status")
+	return len(statuses) > 0 && strings.Contains(statuses[len(statuses)-1], "; fwd-status=429")
 }
 
 // Observe implements cache.Peers. If the origin fails for this node too, sharing continues:
