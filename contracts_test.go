@@ -53,8 +53,8 @@ func TestRawSystemCalls(t *testing.T) {
 // the wall clock by any amount.
 var wallClockUsers = map[string][]string{
 	"HTTP dates and freshness": {
-		"cache/collapse.go", "cache/compress_stream.go", "cache/explain.go", "cache/fetch.go", "cache/handler.go", "cache/lookup.go",
-		"cache/pass.go", "cache/peer_fetch.go", "cache/policy/", "cache/purged/counts.go", "cache/purged/names.go",
+		"cache/collapse.go", "cache/compress_stream.go", "cache/explain.go", "cache/withdraw.go", "cache/handler.go", "cache/lookup.go",
+		"cache/pass.go", "cache/policy/", "cache/purged/counts.go", "cache/purged/names.go",
 		"cache/store/disk_reclaim.go", "cache/store/evict.go", "server/h1/engine.go",
 	},
 	"certificates and signatures": {
@@ -64,7 +64,7 @@ var wallClockUsers = map[string][]string{
 	"the periods of the history": {"admin/history_api.go", "history/"},
 	"times of files":             {"origin/files/"},
 	"times that are stored, or sent to other nodes": {
-		"admin/revoked.go", "admin/txt_api.go", "cache/store/disk_volume.go", "certs/failure.go", "certs/validations.go",
+		"admin/revoked.go", "admin/txt_api.go", "cache/commit.go", "cache/store/disk_volume.go", "certs/failure.go", "certs/validations.go",
 		"cluster/fact_replication.go", "cluster/frame.go", "cluster/state_files.go", "measure/measure.go", "publish/", "purge/",
 	},
 	"times that are shown": {

@@ -416,7 +416,7 @@ func TestFailedFillIsNotJoined(t *testing.T) {
 		c.trackInFlight(f)
 		c.fills["key"] = f
 		c.mu.Unlock()
-		f.serveStaleOrFail(errors.New("refused"))
+		f.fail(errors.New("refused"))
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if c.fills["key"] != nil {

@@ -106,6 +106,10 @@ func (c *Cache) openCopy(key store.Key, search copySearch) (store.Stored, bool) 
 	if err != nil {
 		return store.Stored{}, false
 	}
+	if !hasWholeBody(body) {
+		body.Close()
+		return store.Stored{}, false
+	}
 	return *body, true
 }
 
@@ -160,8 +164,8 @@ func (x *exchange) useCompressedForFill(f *fill, a *policy.Selection, now int64)
 	switch {
 	case !x.conds.WantsCompressed(a) || x.conds.BestCoding(0) < 0:
 		return nil, copyUnwanted
-	case !f.fromStore && !hasContentETag(x.r, f.resp):
+	case !f.body.fromStore && !hasContentETag(x.r, f.resp):
 		return nil, copyMissing
 	}
-	return x.useCompressed(f.storeKey(), f.resp, a, searchDisk, f.fromStore, now)
+	return x.useCompressed(f.key, f.resp, a, searchDisk, f.body.fromStore, now)
 }

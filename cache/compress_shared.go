@@ -32,15 +32,15 @@ func (x *exchange) sendSharedCompressed(f *fill, reader *follower, a policy.Sele
 	if reader.beforeVerdict {
 		wait = sharedCompressionWait
 	}
-	if shared == nil || f.length > sharedCompressionMax || x.r.Method == http.MethodHead || !x.canStream() ||
-		!mayStream(x.r, &x.conds, f.storeKey()) || !f.awaitBody(wait-time.Since(f.headerAt)) {
+	if shared == nil || f.body.length > sharedCompressionMax || x.r.Method == http.MethodHead || !x.canStream() ||
+		!mayStream(x.r, &x.conds, f.key) || !f.body.awaitEnd(wait-time.Since(f.headerAt)) {
 		return false
 	}
 	coding := x.conds.BestCoding(0)
 	result := &shared[coding]
 	result.once.Do(func() {
 		if result.body = f.compressWhole(coding); result.body != nil {
-			x.queueCompressionAfterFill(f, f.storeKey())
+			x.queueCompressionAfterFill(f, f.key)
 		}
 	})
 	if result.body == nil {
@@ -56,14 +56,14 @@ func (x *exchange) sendSharedCompressed(f *fill, reader *follower, a policy.Sele
 
 // compressWhole compresses a body that has ended. It returns nil if the body is unsuitable or a limit is reached.
 func (f *fill) compressWhole(coding int) []byte {
-	if f.bodyErr != nil || f.bytesWritten > sharedCompressionMax || len(f.trailers) > 0 {
+	if f.body.err != nil || f.body.written > sharedCompressionMax || len(f.body.trailers) > 0 {
 		return nil
 	}
-	plain := make([]byte, f.bytesWritten)
-	if n, _, _ := f.tryRead(plain, 0); n < len(plain) {
+	plain := make([]byte, f.body.written)
+	if n, _, _ := f.body.tryRead(plain, 0); n < len(plain) {
 		return nil
 	}
-	stream := f.cache.proxy.OpenCompressionStream(coding, f.resp.Salt(), f.bytesWritten)
+	stream := f.cache.proxy.OpenCompressionStream(coding, f.resp.Salt(), f.body.written)
 	if stream == nil {
 		return nil
 	}

@@ -53,7 +53,7 @@ func (c *Cache) compressStored(job compress.Job) error {
 		return nil // the response was replaced
 	}
 	key := c.store.Hasher().Key(job.CopyKey)
-	if existing, err := c.store.OpenAndPromote(key); err == nil {
+	if existing, ok := c.openCopy(key, searchAndPromote); ok {
 		existing.Close()
 		return nil
 	}
@@ -93,12 +93,7 @@ func (c *Cache) storeCompressed(job compress.Job, key store.Key, meta store.Meta
 	if !c.isJobResponseStored(job) { // the copy would be unreachable
 		return 0, errResponseGone
 	}
-	stored, err := writer.Commit(meta)
-	if err != nil {
-		return 0, err
-	}
-	stored.Close()
-	return meta.Length, nil
+	return meta.Length, commitOf(writer)(key, meta)
 }
 
 // isJobResponseStored reports whether the job's response is still stored.
@@ -109,20 +104,4 @@ func (c *Cache) isJobResponseStored(job compress.Job) bool {
 	}
 	defer source.Close()
 	return source.Value().(*policy.Response).Salt() == job.Salt
-}
-
-// storeEmpty stores an object without a body.
-func (c *Cache) storeEmpty(key store.Key, meta store.Meta) error {
-	meta.Length = 0
-	writer, err := c.store.Create(key, meta)
-	if err != nil {
-		return err
-	}
-	defer writer.Abort()
-	stored, err := writer.Commit(meta)
-	if err != nil {
-		return err
-	}
-	stored.Close()
-	return nil
 }

@@ -115,23 +115,16 @@ func storedChunkReader(body io.ReaderAt, length int64) chunkReader {
 	}
 }
 
-// readChunk is the chunkReader of a fill.
-func (r *follower) readChunk(p []byte) (int, <-chan struct{}, error) {
-	n, more, err := r.fill.tryRead(p, r.off)
-	r.advance(int64(n))
-	return n, more, err
-}
-
 // sendFillCompressed is sendCompressedStream for a fill's body.
 func (x *exchange) sendFillCompressed(f *fill, reader *follower, a policy.Selection, now int64) bool {
-	key := f.storeKey()
+	key := f.key
 	if !x.sendCompressedStream(key, f.resp, a, now, reader.readChunk) {
 		return false
 	}
 	if x.r.Method != http.MethodHead {
 		x.queueCompressionAfterFill(f, key)
 		// Trailers that were not announced may describe the uncompressed bytes.
-		x.client.WriteTrailers(slices.DeleteFunc(slices.Clone(f.finalTrailers()), func(t message.Field) bool { return compress.DependsOnCoding(t.Name) }))
+		x.client.WriteTrailers(slices.DeleteFunc(slices.Clone(f.body.finalTrailers()), func(t message.Field) bool { return compress.DependsOnCoding(t.Name) }))
 	}
 	x.markReusable()
 	return true
@@ -141,21 +134,10 @@ func (x *exchange) sendFillCompressed(f *fill, reader *follower, a policy.Select
 // never requested again, so they may fill only half of the queue; the rest is reserved for hits.
 func (x *exchange) queueCompressionAfterFill(f *fill, key string) {
 	c := x.cache
-	written, _, storing := f.progress()
+	written, _, storing := f.body.progress()
 	if storing && written >= x.r.Route.CompressBytesMin && written <= compress.BodyMax && !c.compression.HalfFull() {
 		c.queueCompression(compressionJob(x.r, key, f.resp, x.conds.BestCoding(0)), time.Now().UnixNano())
 	}
-}
-
-// storeKey returns the key of the fill's response. The verdict must be verdictReadFromFill.
-func (f *fill) storeKey() string {
-	switch {
-	case f.fromStore:
-		return f.lookup.key
-	case f.variantKey != "":
-		return f.variantKey
-	}
-	return f.lookup.primaryKey
 }
 
 // cacheableButStoreFull reports whether a relayed response would have been cached and compressed if the

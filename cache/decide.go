@@ -4,6 +4,7 @@ package cache
 
 import (
 	"net/http"
+	"slices"
 
 	"edgecdn/cache/cachekey"
 	"edgecdn/cache/policy"
@@ -34,8 +35,7 @@ type decision struct {
 	detail string
 
 	serve             func(*proxy.Responder) // for stepProxy
-	mayCollapse       bool                   // for stepFetch and stepReload: other requests may share the fetch
-	joinOnly          bool                   // for stepFetch: the request may join a fill, but not start one
+	sharing           sharing                // for the steps that fetch
 	offset            int64                  // for stepFetchRange: the start of the range
 	uncacheableReason string                 // why a recent response for the key was not stored
 }
@@ -77,7 +77,7 @@ func (x *exchange) decide(fd *lookupResult, now int64, has func(key string) bool
 
 func (x *exchange) decideStored(fd *lookupResult, now int64, has func(key string) bool) decision {
 	use, fwd := x.conds.Use(x.r, fd.resp, now)
-	if x.peerWriter != nil && fd.resp.Usable(now) != policy.UseFresh {
+	if x.peerWriter != nil && (fd.resp.Usable(now) != policy.UseFresh || fd.resp.IsWithdrawn(x.r.Route)) {
 		use, fwd = policy.UseValidate, message.FwdStale
 	}
 	switch why := x.unsuitableReason(fd.resp); {
@@ -89,7 +89,7 @@ func (x *exchange) decideStored(fd *lookupResult, now int64, has func(key string
 	case fd.resp.Sliced() && fd.resp.Salt() == x.confirmedManifestSalt:
 		return decision{step: stepHit}
 	case use != policy.UseValidate && !x.reloadHandled && x.conds.RequestsReload(x.r, fd.resp, now) && x.cache.mayReload(fd.key):
-		return decision{step: stepReload, fwd: message.FwdRequest, mayCollapse: !x.cache.needsGuestFetch(x.r, fd.resp)}
+		return decision{step: stepReload, fwd: message.FwdRequest, sharing: x.shareIf(!x.cache.needsGuestFetch(x.r, fd.resp))}
 	case use == policy.UseFresh:
 		return decision{step: stepHit}
 	case use == policy.UseStale && x.cache.mayRevalidateInBackground(x.r, fd):
@@ -97,7 +97,33 @@ func (x *exchange) decideStored(fd *lookupResult, now int64, has func(key string
 	case use == policy.UseStale:
 		fwd = message.FwdStale
 	}
-	return decision{step: stepFetch, fwd: fwd, mayCollapse: !x.noCollapse && !x.cache.needsGuestFetch(x.r, fd.resp)}
+	// A stored response overrides a mark, unless it has long been useless: the URL may have become uncacheable.
+	if fd.resp.FreshFor(now) < -hitForMissTime && !fd.resp.UsableOnError(now) {
+		if why := x.hitForMissReason(fd.key); why != "" {
+			return x.decideMarked(fwd, why)
+		}
+	}
+	return decision{step: stepFetch, fwd: fwd, sharing: x.shareIf(!x.noCollapse && !x.cache.needsGuestFetch(x.r, fd.resp))}
+}
+
+// shareIf returns the sharing of a request that may wait for others if ok is set.
+func (x *exchange) shareIf(ok bool) sharing {
+	if ok && !x.r.AcceptsEvents() {
+		return joinOrLead
+	}
+	return leadAlone
+}
+
+// decideMarked chooses the step for a key with a hit-for-miss mark. The request waits for no other. If a fill
+// would send the origin the same request, it gets its own, so that a storable response is stored.
+func (x *exchange) decideMarked(fwd message.Fwd, why string) decision {
+	r, d := x.r, decision{step: stepPass, fwd: fwd, detail: detailHitForMiss, uncacheableReason: why}
+	unchanged := r.Method == http.MethodGet && !cachekey.OmitsInput(r) && !cachekey.NormalizesHeader(r) &&
+		!slices.ContainsFunc(r.Fields, func(f message.Field) bool { return message.IsConditional(f.Name) })
+	if unchanged && x.peerWriter == nil && !isSizeReason(why) && x.cache.stats.Fills.Load() < x.cache.fillsMax/2 {
+		d.step = stepFetch
+	}
+	return d
 }
 
 func (x *exchange) decideMiss(fd *lookupResult) decision {
@@ -105,10 +131,10 @@ func (x *exchange) decideMiss(fd *lookupResult) decision {
 	private := x.conds.Authorization || x.conds.NoStore(r)
 	switch why := x.hitForMissReason(fd.key); {
 	case why != "":
-		return decision{step: stepPass, fwd: fd.fwd, detail: "hit-for-miss", uncacheableReason: why}
+		return x.decideMarked(fd.fwd, why)
 	case r.Route.ShareEvents && r.AcceptsEvents() && cachekey.OmitsNeededInput(r):
 		return decision{step: stepPass, fwd: fd.fwd} // if the stream is not shared, a shared fetch would fail the same way
-	case x.cache.hasFill(fd.key, r):
+	case x.cache.hasFill(fd.key):
 	case r.Method == http.MethodHead && r.Query() != "":
 		return decision{step: stepPass, fwd: fd.fwd} // fetching with GET instead would use up a one-time link
 	case private && (r.Method == http.MethodHead || cachekey.OmitsInput(r)):
@@ -118,9 +144,9 @@ func (x *exchange) decideMiss(fd *lookupResult) decision {
 		if !ok || x.conds.RepeatedRange || private {
 			return decision{step: stepPass, fwd: fd.fwd}
 		}
-		return decision{step: stepFetchRange, fwd: fd.fwd, offset: offset}
+		return decision{step: stepFetchRange, fwd: fd.fwd, offset: offset, sharing: joinOrLead}
 	}
-	return decision{step: stepFetch, fwd: fd.fwd, mayCollapse: !private && !x.noCollapse}
+	return decision{step: stepFetch, fwd: fd.fwd, sharing: x.shareIf(!private && !x.noCollapse)}
 }
 
 // unsuitableReason returns why a stored response, fresh or not, cannot serve this request, or "" if it

@@ -16,7 +16,6 @@ import (
 
 	"edgecdn/cache/store"
 	"edgecdn/internal/unit"
-	"edgecdn/message"
 	"edgecdn/route"
 )
 
@@ -61,12 +60,13 @@ func TestCorruptBodyIsRefetched(t *testing.T) {
 		if !w.aborted || !bytes.HasPrefix(body, w.body.Bytes()) {
 			t.Error("aborted", w.aborted, "after", w.body.Len())
 		}
-		// Intact parts are still served ...
-		w = b.do(context.Background(), b.request("GET", "/a", message.Field{"range", "bytes=100-199"}))
-		if w.sentHeader.Get("Cache-Status") != "edge; hit; ttl=595" || !bytes.Equal(w.body.Bytes(), body[100:200]) {
-			t.Error(w.sentHeader)
+		// A response that lacks a part is a miss, also when it could be revalidated or served stale.
+		for _, wait := range []time.Duration{0, 600 * time.Second} {
+			time.Sleep(wait)
+			if e := b.cache.Explain(b.request("GET", "/a")); e.Action != ActionFetch || e.Copy != nil {
+				t.Errorf("explain says %+v, want a miss", e)
+			}
 		}
-		// ... and damaged ones are fetched before anything is sent.
 		w = b.do(context.Background(), b.request("GET", "/a"))
 		if w.aborted || !bytes.Equal(w.body.Bytes(), body) || w.sentHeader.Get("Cache-Status") != "edge; fwd=uri-miss; ttl=600; stored" {
 			t.Error(w.sentHeader, w.aborted, w.body.Len())

@@ -78,7 +78,10 @@ func (x *exchange) explainLookup() Explanation {
 	if s.resp != nil && s.resp.VaryBy() != nil && s.unusableReason == "" {
 		e.Vary, e.Variants = s.resp.VaryBy(), s.resp.Variants()
 		fd.key, fd.fwd = string(appendVariant([]byte(fd.key), r, s.resp)), message.FwdVaryMiss
-		s = c.peek(r, fd.key)
+		marker := s.resp
+		if s = c.peek(r, fd.key); s.resp != nil {
+			s.resp = marker.Variant(s.resp, s.fetchedAt)
+		}
 	}
 	if s.resp != nil && s.resp.VaryBy() == nil {
 		e.Copy = s.describe(r.Route, now)
@@ -107,7 +110,7 @@ func (x *exchange) explainLookup() Explanation {
 	default:
 		e.Action = ActionHit
 	}
-	if e.Action > ActionStale && d.step != stepPass && d.step != stepRefuse {
+	if e.Action > ActionStale && d.step != stepPass && d.step != stepRefuse && d.uncacheableReason == "" {
 		e.Peer = c.nextHop(r, nil).Node
 	}
 	return e
@@ -123,10 +126,10 @@ func (x *exchange) hasFirstSlice(fd *lookupResult, has func(key string) bool) bo
 
 // peekResult is the result of peek. It holds a private copy of the stored header.
 type peekResult struct {
-	resp           *policy.Response // nil if nothing is stored
-	tiers          []string
-	length         int64
-	unusableReason string // purged, fenced, rekeyed or unverified
+	resp              *policy.Response // nil if nothing is stored
+	tiers             []string
+	length, fetchedAt int64
+	unusableReason    string // purged, fenced, rekeyed or unverified
 }
 
 func (c *Cache) peek(r *message.Request, key string) (s peekResult) {
@@ -135,7 +138,7 @@ func (c *Cache) peek(r *message.Request, key string) (s peekResult) {
 		defer stored.Close()
 		s.tiers = append(s.tiers, stored.Tier())
 	}
-	if len(found) == 0 {
+	if len(found) == 0 || !hasWholeBody(found[0]) {
 		return s
 	}
 	meta := found[0].Meta()
@@ -149,7 +152,7 @@ func (c *Cache) peek(r *message.Request, key string) (s peekResult) {
 	if p.MarkStale(shared.SoftPurgedAt()); staleAt != 0 {
 		p.MarkStale(staleAt)
 	}
-	s.resp, s.length, s.unusableReason = p, meta.Length, unusable
+	s.resp, s.length, s.fetchedAt, s.unusableReason = p, meta.Length, c.fetchedAt(found[0]), unusable
 	return s
 }
 

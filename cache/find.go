@@ -15,7 +15,8 @@ import (
 // lookupResult is the result of a store lookup.
 type lookupResult struct {
 	stored *store.Stored // nil on a miss
-	resp   *policy.Response
+	// resp is the header to use. found is the one in the store, which differs for a withdrawn variant.
+	resp, found *policy.Response
 	// primaryKey is the target's key. key is the key of the request's variant, or primaryKey if there
 	// is no Vary marker.
 	primaryKey, key string
@@ -70,14 +71,15 @@ func (c *Cache) find(r *message.Request) lookupResult {
 	}
 	p := stored.Value().(*policy.Response)
 	if p.VaryBy() == nil {
-		fd.stored, fd.resp = stored, p
+		fd.stored, fd.resp, fd.found = stored, p, p
 		return fd
 	}
 	stored.Close()
 	fd.varyMarker, fd.fwd = p, message.FwdVaryMiss
 	fd.key = string(appendVariant(r.KeyBuffer, r, p))
 	if stored, _ = c.openUsable(r, fd.key); stored != nil {
-		fd.stored, fd.resp = stored, stored.Value().(*policy.Response)
+		fd.stored, fd.found = stored, stored.Value().(*policy.Response)
+		fd.resp = p.Variant(fd.found, c.fetchedAt(stored))
 	} else {
 		r.Trace.SetVary(p.VaryBy())
 	}
@@ -138,6 +140,13 @@ func (c *Cache) has(key string) bool {
 	return stored != nil
 }
 
+// hasWholeBody reports whether no part of a stored body has been evicted. A large body is in several places on
+// disk, and a revalidated header can outlive them. Such a response is a miss: a 304 could not bring it back.
+func hasWholeBody(stored *store.Stored) bool {
+	_, missing := stored.MissingRange(0, stored.Meta().Length)
+	return missing == 0
+}
+
 // open returns a stored object, or nil. A store error counts as a miss.
 func (c *Cache) open(key string) *store.Stored {
 	stored, err := c.store.Open(c.store.Hasher().Key(key))
@@ -147,7 +156,7 @@ func (c *Cache) open(key string) *store.Stored {
 		}
 		return nil
 	}
-	if _, ok := stored.Value().(*policy.Response); !ok {
+	if _, ok := stored.Value().(*policy.Response); !ok || !hasWholeBody(stored) {
 		stored.Close()
 		return nil
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -76,7 +77,7 @@ func TestCollapseWithAuthorization(t *testing.T) {
 	})
 }
 
-// A private slice invalidates the manifest and is not stored.
+// A private slice may concern only its client. It is not stored, and the other slices stay.
 func TestPrivateSliceIsNotStored(t *testing.T) {
 	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
 		b, o := newRangeFixture(t, 3<<20, disk)
@@ -87,15 +88,14 @@ func TestPrivateSliceIsNotStored(t *testing.T) {
 			return resp, err
 		}
 		w := b.getRange("bytes=2000000-2000009")
-		if w.status != 206 || !bytes.Equal(w.body.Bytes(), o.bytes(2000000, 10)) || b.cache.stats.SlicesVoid.Load() != 1 {
+		if w.status != 206 || !bytes.Equal(w.body.Bytes(), o.bytes(2000000, 10)) || b.cache.stats.SlicesVoid.Load() != 0 {
 			t.Error(w.status, w.sentHeader, b.cache.stats.SlicesVoid.Load())
 		}
-		o.requestedRanges = nil
 		for range 2 {
-			b.getRange("bytes=2000000-2000009")
-		}
-		if len(o.requestedRanges) != 2 {
-			t.Error("a private part was kept:", o.requestedRanges)
+			o.requestedRanges = nil
+			if b.getRange("bytes=2000000-2000009"); !slices.Contains(o.requestedRanges, "bytes=2000000-2000009") {
+				t.Errorf("the origin got %q, want the client's own request", o.requestedRanges)
+			}
 		}
 	})
 }

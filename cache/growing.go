@@ -24,9 +24,9 @@ func (x *exchange) selectGrowingRange(f *fill, a *policy.Selection) bool {
 		return !x.startedWholeFetch // then the origin is known to serve ranges
 	}
 	for {
-		changed := f.stateChanged.waitChan()
-		switch written, done, storing := f.progress(); {
-		case done && f.bodyErr != nil:
+		changed := f.body.changed.waitChan()
+		switch written, done, storing := f.body.progress(); {
+		case done && f.body.err != nil:
 			panic(http.ErrAbortHandler)
 		case done:
 			*a = x.conds.Select(x.r.Method, f.resp, written)
@@ -35,7 +35,7 @@ func (x *exchange) selectGrowingRange(f *fill, a *policy.Selection) bool {
 			*a = want
 			return true
 		case !storing && !x.viaPeer: // another fill would not get this far either
-			x.cache.markHitForMiss(sliceKey(f.storeKey(), nil, want.Offset/sliceBytes), hitForMissTime, "too-large")
+			x.cache.markHitForMiss(sliceKey(f.key, nil, want.Offset/sliceBytes), hitForMissTime, "too-large")
 			return false
 		case !storing || want.Offset >= growingOffsetMax || want.Length > rangeLookaheadMax:
 			return false

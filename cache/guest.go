@@ -32,14 +32,6 @@ const (
 	guestEntriesMax = 1 << 16
 )
 
-// guestFetch describes a fill that fetches as a guest.
-type guestFetch struct {
-	// fingerprint identifies the response that clients with cookies got; it is 0 for a revalidation. A
-	// guest's response with another fingerprint, such as a login page, is not stored, because it would
-	// be served to those clients too.
-	fingerprint uint64
-}
-
 // responseFingerprint hashes the content type and size of a 200 or 206 response, and returns 0 for any
 // other status. Validators are included only if the size is unknown, because they differ between
 // replicas.
@@ -135,7 +127,7 @@ func (c *Cache) fetchAsGuest(guest *message.Request, part *slice, fingerprint ui
 		return
 	}
 	f := c.prepareFill(guest, c.find(guest), part)
-	if f.guest = (&guestFetch{fingerprint: fingerprint}); fingerprint != 0 {
+	if f.purpose, f.fingerprint = forGuest, fingerprint; fingerprint != 0 {
 		f.peer.hop = Hop{} // a peer would store the response without checking the fingerprint
 	}
 	if c.startBackground(f) {
@@ -155,31 +147,27 @@ func (c *Cache) mayRevalidateInBackground(r *message.Request, fd *lookupResult) 
 	return c.fills[fd.key] != nil || !known || time.Since(last) >= guestInterval
 }
 
-// runAsGuest is the variant of run for a guest fetch. Clients may have joined the fill. A failure may
+// fetchForGuest is the variant of fetch for a guest fetch. Clients may have joined the fill. A failure may
 // affect only guests, so after one those clients send their own requests.
-func (f *fill) runAsGuest() {
+//
+// f.fingerprint identifies the response that clients with cookies got; it is 0 for a revalidation. A guest's
+// response with another fingerprint, such as a login page, is not stored, because it would be served to those
+// clients too.
+func (f *fill) fetchForGuest() {
 	resp, err := f.fetchResponse()
 	if err == nil && isRefusal(resp.Code) {
 		f.cache.mu.Lock()
 		f.cache.guestHistory.postpone(f.purgeNames.URL, guestRefusalInterval-guestInterval)
 		f.cache.mu.Unlock()
 	}
-	if err == nil && f.guest.accepts(resp) {
+	if err == nil && (f.fingerprint == 0 || responseFingerprint(resp) == f.fingerprint) {
 		err = f.decideVerdict(resp)
 	} else if err == nil {
 		f.handToLeader(resp, policy.DetailCookie)
 	}
 	if err != nil {
-		f.cache.unregister(f)
-		f.lookup.close()
-		f.verdict = verdictUnstored
-		close(f.verdictReady)
+		f.announce(verdictUnstored)
 	}
-	f.cancel()
-}
-
-func (g *guestFetch) accepts(resp *proxy.Response) bool {
-	return g.fingerprint == 0 || responseFingerprint(resp) == g.fingerprint
 }
 
 // recordGuestEntry records a hash, unless it was already recorded within interval. It reports whether

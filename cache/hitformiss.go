@@ -15,6 +15,8 @@ const (
 	hitForMissTime = time.Minute
 	// hitForMissErrorTime applies after a 5xx, since the origin may soon recover.
 	hitForMissErrorTime = time.Second
+
+	detailHitForMiss = "hit-for-miss"
 )
 
 // hitForMissTable remembers keys whose last response was uncacheable, so that their requests do not
@@ -85,11 +87,14 @@ func (x *exchange) hitForMissReason(key string) string {
 }
 
 // hitForMissDuration returns how long requests skip collapsing after a response was not stored.
-func hitForMissDuration(r *message.Request, status int, why string) time.Duration {
+func hitForMissDuration(r *message.Request, status int, why string, hasStored bool) time.Duration {
+	failed := status >= 500 || why == proxy.DetailFallback
 	switch {
+	case failed && hasStored: // when the origin recovers, one 304 may serve everybody
+		return 0
 	case why == detailGraphQLErrors: // after PersistedQueryNotFound the next result is storable
 		return 0
-	case status >= 500 || why == proxy.DetailFallback:
+	case failed:
 		return hitForMissErrorTime
 	case status >= 400 && !cachekey.OmitsNeededInput(r): // such as a live segment that is about to appear
 		return 0
@@ -97,14 +102,15 @@ func hitForMissDuration(r *message.Request, status int, why string) time.Duratio
 	return hitForMissTime
 }
 
-// clearHitForMiss removes the mark that made a request pass, if the response shows that its
-// reason no longer applies.
-func (x *exchange) clearHitForMiss(resp *proxy.Response) {
-	switch x.hitForMissMark.why {
-	case "", "too-large", "too-many-groups", "store-full", "graphql-limit", detailUnframed:
-		return // no mark, or a reason that Storable may not see
-	}
-	if ok, _ := policy.Storable(x.r, &resp.Received, resp.ContentLength); ok && !cachekey.OmitsNeededInput(x.r) {
-		x.cache.markHitForMiss(x.hitForMissMark.key, 0, "")
+// clearHitForMiss removes a key's mark, because its response has become storable.
+func (c *Cache) clearHitForMiss(key string) {
+	lo := c.store.Hasher().Key(key).Hash.Lo
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.hitForMiss.reason(lo, time.Now()) != "" {
+		c.hitForMiss.set(lo, time.Time{}, "")
 	}
 }
+
+// isSizeReason reports whether a response was not stored because of its body, which its header may not show.
+func isSizeReason(why string) bool { return why == "too-large" || why == "graphql-limit" }

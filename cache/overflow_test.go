@@ -22,19 +22,16 @@ func TestOverflowBuffersAreBounded(t *testing.T) {
 		var done sync.WaitGroup
 		var readers []*follower
 		for range fills {
-			f := &fill{cache: c, ctx: t.Context(), inOverflow: true}
-			r := f.addFollower()
+			f := &fill{body: growingBody{overflowTotal: &c.overflowBytes, inOverflow: true}}
+			r := (&follower{fill: f}).attach()
 			readers = append(readers, r)
 			done.Go(func() {
 				for n := byte(0); n < size/buffers.Size; n++ {
-					if err := f.appendOverflow(bytes.Repeat([]byte{n}, buffers.Size)); err != nil {
+					if err := f.body.writeOverflow(t.Context(), bytes.Repeat([]byte{n}, buffers.Size)); err != nil {
 						t.Error(err)
 					}
 				}
-				f.mu.Lock()
-				defer f.mu.Unlock()
-				f.bodyEnded = true
-				f.wakeWaiters()
+				f.body.end(nil)
 			})
 		}
 		synctest.Wait() // all fills are now waiting for their readers
@@ -53,9 +50,7 @@ func TestOverflowBuffersAreBounded(t *testing.T) {
 				if n, err := body.Read(piece); n != 0 || err != io.EOF {
 					t.Errorf("%d bytes after the end, %v", n, err)
 				}
-				r.fill.mu.Lock()
-				defer r.fill.mu.Unlock()
-				r.fill.releaseBody()
+				r.detach()
 			})
 		}
 		done.Wait()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"edgecdn/cache/cachekey"
+	"edgecdn/cache/policy"
 	"edgecdn/message"
 )
 
@@ -17,6 +18,10 @@ func (x *exchange) pass(fwd message.Fwd, detail string) {
 	r.Outcome = message.Outcome{Fwd: fwd, Detail: detail}
 	if x.viaPeer = false; x.refusePeer("pass") {
 		return
+	}
+	var began int64
+	if r.Method == http.MethodHead {
+		began = c.stamp()
 	}
 	posted := x.beginPost()
 	if posted != nil {
@@ -31,7 +36,11 @@ func (x *exchange) pass(fwd message.Fwd, detail string) {
 		x.client.Relay(&resp)
 		return
 	}
-	x.clearHitForMiss(&resp)
+	if mark := x.hitForMissMark; mark.key != "" && !isSizeReason(mark.why) && !cachekey.OmitsNeededInput(r) {
+		if storable, _ := policy.Storable(r, new(fullResponseHeader(&resp)), resp.ContentLength); storable {
+			c.clearHitForMiss(mark.key)
+		}
+	}
 	if r.Method == http.MethodGet && !r.Route.Bypass && isLikelyStaticFile(r, &resp) {
 		c.recordStaticFile(r, &resp)
 	}
@@ -41,7 +50,7 @@ func (x *exchange) pass(fwd message.Fwd, detail string) {
 	}
 	if r.Method == http.MethodHead && !r.Route.Bypass && cachekey.IsKeyable(r) && !cachekey.OmitsInput(r) &&
 		!cachekey.NormalizesHeader(r) && !hasGraphQLCookie(r) {
-		kept = x.updateFromHead(resp.Response, &resp.Received)
+		kept = x.updateFromHead(resp.Response, &resp.Received, began)
 	}
 	if posted != nil {
 		if body := posted.storePost(resp.Response, &resp.Received); body != nil {

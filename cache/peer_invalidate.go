@@ -68,10 +68,8 @@ func (c *Cache) invalidationHash(v Invalidation) uint64 {
 // invalidatePeers sends invalidations to other nodes, or after a handover to the new process.
 // Call it before invalidating locally.
 func (c *Cache) invalidatePeers(r *message.Request, targets []*message.Request, groups []string) {
-	notify, retired := c.notifyPeers, c.retired.Load()
-	if retired {
-		notify = c.invalidateInSuccessor
-	} else if c.peers == nil {
+	retired := c.retired.Load()
+	if !retired && c.peers == nil {
 		return
 	}
 	for _, target := range targets {
@@ -84,16 +82,21 @@ func (c *Cache) invalidatePeers(r *message.Request, targets []*message.Request, 
 		if cachekey.HasMultipleKeysPerURL(rt) {
 			v.Kind = InvalidateSplitURL
 		}
-		notify(v)
+		c.notify(v)
 	}
 	for _, group := range groups {
-		notify(Invalidation{InvalidateGroup, cachekey.Host(r) + "\n" + group})
+		c.notify(Invalidation{InvalidateGroup, cachekey.Host(r) + "\n" + group})
 	}
 }
 
-func (c *Cache) notifyPeers(v Invalidation) {
-	c.peers.recentInvalidations.add(c.invalidationHash(v))
-	c.peers.Invalidate(v)
+// notify sends v to the other nodes, or after a handover to the new process.
+func (c *Cache) notify(v Invalidation) {
+	if c.retired.Load() {
+		c.invalidateInSuccessor(v)
+	} else if c.peers != nil {
+		c.peers.recentInvalidations.add(c.invalidationHash(v))
+		c.peers.Invalidate(v)
+	}
 }
 
 // InvalidateFromPeer applies another node's invalidation.
@@ -103,6 +106,10 @@ func (c *Cache) InvalidateFromPeer(v Invalidation) {
 }
 
 func (c *Cache) applyInvalidation(v Invalidation) {
+	if key, ok := strings.CutSuffix(v.Name, withdrawnSuffix); ok && v.Kind == InvalidateSplitURL {
+		c.withdraw(key, key, c.stamp())
+		return
+	}
 	hash := c.invalidationHash(v)
 	if v.Kind == InvalidateURL && !c.storedOrInFlight(v.Name, hash, nil) {
 		return
@@ -110,6 +117,6 @@ func (c *Cache) applyInvalidation(v Invalidation) {
 	c.stats.Invalidated.Add(1)
 	c.purges.Invalidate([]uint64{hash}, nil, 0)
 	if v.Kind != InvalidateGroup {
-		c.removeTarget(v.Name)
+		c.remove(v.Name, v.Name, nil)
 	}
 }

@@ -22,7 +22,7 @@ func (x *exchange) beginPost() *fill {
 		return nil
 	}
 	f := c.newFill(r, x.arrivalOrder)
-	f.lookup.primaryKey = string(cachekey.Append(nil, r))
+	f.lookup.primaryKey, f.began = string(cachekey.Append(nil, r)), c.stamp()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.trackInFlight(f)
@@ -45,8 +45,9 @@ func (f *fill) storePost(resp *http.Response, got *policy.Received) *storingBody
 	fd.close()
 	f.lookup.key, f.lookup.resp, f.lookup.varyMarker = fd.key, fd.resp, fd.varyMarker // primary stays unchanged: other goroutines read it
 	p := got.Response(r.Route)
+	f.chooseKey(p)
 	meta := f.meta(p, resp.ContentLength)
-	writer, err := c.store.Create(c.store.Hasher().Key(f.chooseKey(p)), meta)
+	writer, err := c.store.Create(c.store.Hasher().Key(f.key), meta)
 	if err != nil {
 		c.stats.StoreErrors.Add(1)
 		return nil
@@ -85,23 +86,12 @@ func (k *storingBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// commitIfComplete commits the body if it is complete and has not been purged.
+// commitIfComplete commits the body if it is complete.
 func (k *storingBody) commitIfComplete() {
 	defer k.writer.Abort()
-	c := k.cache
-	lock := c.targetLock(k.lookup.primaryKey)
-	lock.Lock()
-	defer lock.Unlock()
-	if !k.complete || k.checkPurgedDuringFetch(&k.meta) {
-		return
+	if k.err != nil {
+		k.cache.stats.StoreErrors.Add(1)
+	} else if k.complete && k.store(k.key, k.meta, commitOf(k.writer)) == nil {
+		k.cache.stats.Stored.Add(1)
 	}
-	if k.err == nil {
-		var stored *store.Stored
-		if stored, k.err = k.writer.Commit(k.meta); k.err == nil {
-			stored.Close()
-			c.stats.Stored.Add(1)
-			return
-		}
-	}
-	c.stats.StoreErrors.Add(1)
 }

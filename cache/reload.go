@@ -28,9 +28,9 @@ func (x *exchange) resolveReload(key string, d decision) decision {
 	case c.recentReloads.reason(lo, now) == "":
 		c.recentReloads.set(lo, now.Add(reloadInterval), "reload")
 		c.stats.Reloads.Add(1)
-		return decision{step: stepFetch, fwd: d.fwd, mayCollapse: d.mayCollapse}
+		return decision{step: stepFetch, fwd: d.fwd, sharing: d.sharing}
 	case c.fills[key] != nil && !x.r.AcceptsEvents():
-		return decision{step: stepFetch, fwd: d.fwd, mayCollapse: true, joinOnly: true}
+		return decision{step: stepFetch, fwd: d.fwd, sharing: joinOnly}
 	}
 	return decision{step: stepHit}
 }

@@ -12,8 +12,6 @@ func (c *Cache) InvalidateFromPredecessor(v Invalidation) {
 	if v.Kind < InvalidateURL || v.Kind > InvalidateGroup {
 		return // an unknown kind from a later release
 	}
-	if c.peers != nil {
-		c.notifyPeers(v)
-	}
+	c.notify(v)
 	c.applyInvalidation(v)
 }

@@ -16,23 +16,21 @@ import (
 	"edgecdn/proxy"
 )
 
-// sendLookupResult sends a stored response and closes fd. If a part is missing, it sends nothing and
+// sendLookupResult sends a stored response and closes fd. If its slices are outdated, it sends nothing and
 // reports true.
 func (x *exchange) sendLookupResult(fd *lookupResult, now int64) (again bool) {
 	if fd.resp.Sliced() {
 		return x.sendSliced(fd, now, "")
 	}
-	return x.sendStored(fd, now)
+	x.sendStored(fd, now)
+	return false
 }
 
 // sendStored is sendLookupResult for an unsliced body.
-func (x *exchange) sendStored(fd *lookupResult, now int64) (again bool) {
+func (x *exchange) sendStored(fd *lookupResult, now int64) {
 	defer fd.close()
 	x.conds.Negotiate(x.r, fd.resp, fd.stored.Meta().Length)
 	a := x.conds.SelectParts(x.r.Method, fd.resp, fd.stored.Meta().Length)
-	if x.dropIfDamaged(fd, &a) {
-		return true
-	}
 	search := searchDisk
 	if fd.stored.InMemory() {
 		search = searchAndPromote
@@ -52,24 +50,6 @@ func (x *exchange) sendStored(fd *lookupResult, now int64) (again bool) {
 	default:
 		x.sendBody(fd.resp, fd.stored, &a, now)
 	}
-	return false
-}
-
-// dropIfDamaged reports whether the disk has lost any of the selected bytes, and deletes the response if so.
-func (x *exchange) dropIfDamaged(fd *lookupResult, a *policy.Selection) bool {
-	off, n := a.Offset, a.Length
-	if a.Parts != nil || x.conds.Decompress {
-		off, n = 0, a.Size
-	}
-	if _, gap := fd.stored.MissingRange(off, n); gap == 0 {
-		return false
-	}
-	c := x.cache
-	c.stats.StoreErrors.Add(1)
-	if err := c.store.Remove(c.store.Hasher().Key(fd.key)); err != nil {
-		c.stats.StoreErrors.Add(1)
-	}
-	return true
 }
 
 // sendBody sends the header and the selected parts of an unsliced body.
@@ -136,13 +116,13 @@ func (x *exchange) sendParts(a *policy.Selection, send func(off, n int64)) {
 
 // sendGrowingBody sends a fill's body as it arrives.
 func (x *exchange) sendGrowingBody(f *fill, reader *follower, a *policy.Selection, now int64) {
-	if f.length == 0 {
-		f.awaitBody(bodyCompleteTimeout) // there is no last byte to hold back, so the header waits for the commit
+	if f.body.length == 0 {
+		f.body.awaitEnd(bodyCompleteTimeout) // there is no last byte to hold back, so the header waits for the commit
 	}
-	if written, done, _ := f.progress(); reader.beforeVerdict && done && f.bodyErr == nil && f.trailers == nil && a.Status == http.StatusOK {
+	if written, done, _ := f.body.progress(); reader.beforeVerdict && done && f.body.err == nil && f.body.trailers == nil && a.Status == http.StatusOK {
 		a.Length = written // with a known length, a crowd of followers needs fewer writes
 	}
-	x.writeHeader(f.resp, a, now, f.hasTrailers)
+	x.writeHeader(f.resp, a, now, f.body.hasTrailers)
 	if x.r.Method == http.MethodHead || a.Length == 0 {
 		return
 	}
@@ -155,7 +135,7 @@ func (x *exchange) sendGrowingBody(f *fill, reader *follower, a *policy.Selectio
 		x.client.Copy(body)
 	})
 	if a.Status == 200 {
-		x.client.WriteTrailers(f.finalTrailers())
+		x.client.WriteTrailers(f.body.finalTrailers())
 	}
 	x.markReusable()
 }

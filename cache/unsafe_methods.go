@@ -44,7 +44,7 @@ func (c *Cache) invalidateAfter(r *message.Request, fields []message.Field, own 
 		own.superseded.Store(!clean)
 	}
 	for _, key := range keys {
-		c.removeTarget(key)
+		c.remove(key, key, nil) // frees the space without a sweep, and lets needsInvalidation skip the target
 	}
 	if !retired && c.retired.Load() { // a handover began meanwhile, so forward the invalidations to the new process
 		c.collectInvalidations(r, fields, own)
@@ -130,15 +130,4 @@ func withoutDefaultPort(u *url.URL) string {
 		return strings.TrimSuffix(u.Host, ":"+port)
 	}
 	return u.Host
-}
-
-// removeTarget deletes the object under a primary key. This frees the space without a sweep, and lets
-// needsInvalidation skip the target on further writes.
-func (c *Cache) removeTarget(key string) {
-	lock := c.targetLock(key)
-	lock.Lock()
-	defer lock.Unlock()
-	if err := c.store.Remove(c.store.Hasher().Key(key)); err != nil {
-		c.stats.StoreErrors.Add(1)
-	}
 }

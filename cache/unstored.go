@@ -18,25 +18,30 @@ import (
 
 // sendUnstored gives the response to the fill's leader. All other requests are passed.
 func (x *exchange) sendUnstored(f *fill, leader bool) {
-	if !leader || f.takeUnstored() == nil {
-		x.pass(f.lookup.fwd, "hit-for-miss")
+	var resp *proxy.Response
+	if leader {
+		resp = f.leader.unstored.Swap(nil)
+	}
+	if resp == nil {
+		x.pass(f.lookup.fwd, detailHitForMiss)
 		return
 	}
 	defer f.cancel()
-	if why := x.adaptUnstored(f); why != "" {
-		_ = f.unstoredResult.Body.Close()
+	if why := x.adaptUnstored(f, resp); why != "" {
+		_ = resp.Body.Close()
 		x.pass(f.lookup.fwd, why)
 		return
 	}
 	defer context.AfterFunc(x.httpReq.Context(), f.cancel)()
-	x.r.Outcome.Detail = f.detail
-	x.relay(f.unstoredResult)
+	if x.r.Outcome.Detail = f.detail; f.purpose == forMarkedKey && f.detail != proxy.DetailFallback {
+		x.r.Outcome.Detail = detailHitForMiss
+	}
+	x.relay(resp)
 }
 
 // adaptUnstored applies the client's preconditions and range, which the fill did not send, to the
 // response. If that is not possible, it returns why the original request must be forwarded.
-func (x *exchange) adaptUnstored(f *fill) (why string) {
-	resp := f.unstoredResult
+func (x *exchange) adaptUnstored(f *fill, resp *proxy.Response) (why string) {
 	if f.uncacheable && cachekey.OmitsNeededInput(x.r) && x.peerWriter == nil {
 		return f.detail
 	}

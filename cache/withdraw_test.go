@@ -1,11 +1,16 @@
 package cache
 
 import (
+	"bytes"
+	"fmt"
 	"net/http"
+	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"edgecdn/message"
 	"edgecdn/route"
 )
 
@@ -20,17 +25,176 @@ func TestLaterFetchDecidesWhetherResponseIsWithdrawn(t *testing.T) {
 			b.getFile()
 			time.Sleep(61 * time.Second)
 			responses <- func(r *http.Request) (*http.Response, error) {
-				time.Sleep(2 * silenceMax)
+				time.Sleep(20 * time.Second)
 				return c.slow(r)
 			}
 			go b.do(t.Context(), b.request("GET", "/file"))
-			time.Sleep(silenceMax + time.Second)
+			time.Sleep(time.Second)
 			responses <- c.later
-			b.getFile()
+			b.do(t.Context(), b.request("GET", "/file", ownFetch))
 			time.Sleep(2 * time.Minute)
 			responses <- scriptedResponse([]byte("503\n\n"))
 			if got := b.getFile().status; got != want {
 				t.Errorf("status %d in the outage, want %d", got, want)
+			}
+		})
+	}
+}
+
+var crawler = []message.Field{{"user-agent", "ExampleBot"}, {"referer", "https://spam.test/"}, {"cookie", "bot=1"}, {"x-bot", "1"}}
+
+// behindFirewall returns an origin that answers crawlers, and requests without a User-Agent, with refusal.
+func behindFirewall(refusal string, app originFunc) originFunc {
+	return func(r *http.Request) (*http.Response, error) {
+		h := r.Header
+		if h.Get("User-Agent") == "" || strings.Contains(strings.ToLower(fmt.Sprint(h)), "bot") || h.Get("Referer") != "" {
+			return scriptedResponse([]byte(refusal))(r)
+		}
+		return app(r)
+	}
+}
+
+func TestRefusedCrawlerChangesNothingInAnOutage(t *testing.T) {
+	browser := []message.Field{{"user-agent", "Firefox"}, {"accept-encoding", "gzip"}}
+	for _, refusal := range []string{"403\n", "401\n", "302\nLocation: /challenge\n", "403\nCache-Control: no-store\n"} {
+		for _, vary := range []string{"", "Accept-Encoding", "Origin", "User-Agent", "Cookie", "Authorization"} {
+			synctest.Test(t, func(t *testing.T) {
+				b := newFixture(t, route.Host{}, false)
+				b.setOrigin(scriptedResponse([]byte("200\nCache-Control: max-age=60, stale-if-error=600\nVary: " + vary + "\n\npost")))
+				b.do(t.Context(), b.request("GET", "/a", crawler...))
+				b.do(t.Context(), b.request("GET", "/a", browser...))
+				time.Sleep(3 * time.Minute)
+				b.setOrigin(behindFirewall(refusal+"X-Delay: 1s\n\n", scriptedResponse([]byte("502\n\n"))))
+				for range 3 {
+					var clients sync.WaitGroup
+					b.startGet(&clients, new(recorder), "/a", crawler...)
+					beside := b.startGet(&clients, new(recorder), "/a", browser...)
+					clients.Wait()
+					synctest.Wait()
+					if after := b.do(t.Context(), b.request("GET", "/a", browser...)); beside.body.String() != "post" || after.body.String() != "post" {
+						t.Fatalf("%q with Vary %q: visitors got %d beside the crawler and %d after it, want the stale page", refusal, vary, beside.status, after.status)
+					}
+				}
+			})
+		}
+	}
+}
+
+func TestConfirmationsAreAnonymousAndLimited(t *testing.T) {
+	withFixture(t, func(t *testing.T, b *fixture) {
+		b.setOrigin(scriptedResponse([]byte("200\nCache-Control: max-age=1, stale-if-error=600\n\npost")))
+		b.get("/a", "")
+		time.Sleep(2 * time.Second)
+		confirmations := 0
+		b.setOrigin(behindFirewall("403\n\n", func(r *http.Request) (*http.Response, error) {
+			if confirmations++; r.Header.Get("X-Forwarded-For") != "" {
+				t.Errorf("a confirmation has the header %v, want no client address", r.Header)
+			}
+			return scriptedResponse([]byte("502\n\n"))(r)
+		}))
+		for range 30 {
+			b.do(t.Context(), b.request("GET", "/a", crawler...))
+			time.Sleep(100 * time.Millisecond)
+		}
+		if confirmations != 3 {
+			t.Errorf("%d confirmations in three seconds, want 3", confirmations)
+		}
+	})
+}
+
+func TestWithdrawalReachesAFetchThatFailsLater(t *testing.T) {
+	withFixture(t, func(t *testing.T, b *fixture) {
+		b.setOrigin(scriptedResponse([]byte("200\nCache-Control: max-age=1, stale-if-error=600\n\npost")))
+		b.get("/a", "")
+		time.Sleep(2 * time.Second)
+		b.setOrigin(scriptedResponse([]byte("504\nX-Delay: 30s\n\n")))
+		var clients sync.WaitGroup
+		slow := b.startGet(&clients, new(recorder), "/a")
+		b.setOrigin(scriptedResponse([]byte("404\n\n")))
+		b.startGet(&clients, new(recorder), "/a", ownFetch)
+		if clients.Wait(); slow.status != 504 {
+			t.Errorf("status %d, want 504 instead of the deleted page", slow.status)
+		}
+	})
+}
+
+func TestRefusedBucketCostsOne304(t *testing.T) {
+	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
+		b, o := newRangeFixture(t, 3*sliceBytes, disk)
+		o.cacheControl = "max-age=60, stale-if-error=600"
+		varying := func(r *http.Request) (*http.Response, error) {
+			resp, err := o.respond(r)
+			resp.Header.Set("Vary", "Origin")
+			return resp, err
+		}
+		b.setOrigin(varying)
+		b.getRange("bytes=1-")
+		time.Sleep(61 * time.Second)
+		b.setOrigin(scriptedResponse([]byte("403\n\n")))
+		for range 60 {
+			b.getRange("bytes=5-")
+			time.Sleep(time.Second)
+		}
+		b.setOrigin(scriptedResponse([]byte("503\n\n")))
+		if got := b.getRange("bytes=5-").status; got != 503 {
+			t.Errorf("status %d in an outage after the refusals, want 503", got)
+		}
+		b.setOrigin(varying)
+		requests, served := len(o.requestedRanges), o.bytesServed
+		w := b.getRange("bytes=5-")
+		if !bytes.Equal(w.body.Bytes(), o.bytes(5, o.size-5)) || len(o.requestedRanges) != requests+1 || o.bytesServed != served {
+			t.Errorf("got %d bytes for %d requests and %d bytes from the origin, want the file for one 304", w.body.Len(), len(o.requestedRanges)-requests, o.bytesServed-served)
+		}
+	})
+}
+
+func TestRefusedSliceKeepsTheOthers(t *testing.T) {
+	for refusal, kept := range map[string]bool{
+		"403\n": true, "302\nLocation: /login\n": true, "200\nCache-Control: no-store\n": true, "404\n": false, "410\n": false,
+	} {
+		withAndWithoutDisk(t, func(t *testing.T, disk bool) {
+			b, o := newRangeFixture(t, 8*sliceBytes, disk)
+			b.getRange("bytes=0-0")
+			b.setOrigin(func(r *http.Request) (*http.Response, error) {
+				if r.Header.Get("X-Bot") != "" {
+					return scriptedResponse([]byte(refusal + "X-Delay: 1s\n\n"))(r)
+				}
+				return o.respond(r)
+			})
+			var clients sync.WaitGroup
+			seek := message.Field{"range", "bytes=7000000-7000009"}
+			refused := b.startGet(&clients, new(recorder), "/video", seek, message.Field{"x-bot", "1"})
+			viewer := b.startGet(&clients, new(recorder), "/video", seek)
+			clients.Wait()
+			if kept && !strings.HasPrefix(refusal, fmt.Sprint(refused.status)) || !bytes.Equal(viewer.body.Bytes(), o.bytes(7000000, 10)) {
+				t.Errorf("%q: the refused client got %d and the viewer %d, want the refusal and the range", refusal, refused.status, viewer.status)
+			}
+			if status := b.getRange("bytes=0-0").sentHeader.Get("Cache-Status"); strings.Contains(status, "hit") != kept {
+				t.Errorf("%q: the start is %q, want it kept: %v", refusal, status, kept)
+			}
+		})
+	}
+}
+
+func TestPeersWithdrawalConcernsOneKey(t *testing.T) {
+	for _, vary := range []string{"", "Origin"} {
+		synctest.Test(t, func(t *testing.T) {
+			b := newFixture(t, route.Host{Policy: route.Policy{Cache: route.Cache{Key: route.Key{Headers: []string{"version"}}}}}, false)
+			request := func(version string) *message.Request {
+				return b.request("GET", "/a", message.Field{"version", version})
+			}
+			b.setOrigin(scriptedResponse([]byte("200\nCache-Control: max-age=60, stale-if-error=600\nVary: " + vary + "\n\npost")))
+			b.do(t.Context(), request("1"))
+			b.do(t.Context(), request("2"))
+			b.cache.applyInvalidation(Invalidation{InvalidateSplitURL, b.cache.Explain(request("1")).Key + withdrawnSuffix})
+			b.setOrigin(scriptedResponse([]byte("503\n\n")))
+			fresh := b.do(t.Context(), request("1")).status
+			time.Sleep(61 * time.Second)
+			if got := fmt.Sprint(fresh, b.do(t.Context(), request("1")).status, b.do(t.Context(), request("2")).status); got != "200 503 200" {
+				t.Errorf("Vary %q: the key while fresh, the key in an outage and another key got %s, want 200 503 200", vary, got)
+			}
+			if why := b.cache.Explain(request("1")).Copy.WhyNoStaleIfError; !strings.HasPrefix(why, "withdrawn") {
+				t.Errorf("Vary %q: explain says %q, want withdrawn", vary, why)
 			}
 		})
 	}

@@ -30,7 +30,13 @@ func (n *testNode) awaitCopy(want bool) {
 	})
 }
 
-func TestRefusalDeletesStaleCopiesInPoPAndShield(t *testing.T) {
+func TestRefusalWithdrawsStaleCopiesInPoPAndShield(t *testing.T) {
+	for _, refusal := range []int{http.StatusNotFound, http.StatusForbidden} {
+		t.Run(http.StatusText(refusal), func(t *testing.T) { testWithdrawal(t, refusal) })
+	}
+}
+
+func testWithdrawal(t *testing.T, refusal int) {
 	var status atomic.Int64
 	s := newSite(t, "cache: {stale_if_error: 1h}", postOrStatus(&status), "fra", "fra", "fra", "shield")
 	for _, n := range s.nodes {
@@ -38,13 +44,18 @@ func TestRefusalDeletesStaleCopiesInPoPAndShield(t *testing.T) {
 		n.awaitCopy(true)
 	}
 	s.purge(true)
-	status.Store(http.StatusNotFound)
-	s.nodes[0].expectBody("Not Found")
+	status.Store(int64(refusal))
+	s.nodes[0].expectBody(http.StatusText(refusal))
 	for _, n := range s.nodes {
-		n.awaitCopy(false)
+		eventually(t, n.name+" has withdrawn its copy, and kept the body", func() bool {
+			stored := n.cache.Explain(n.request("GET", path, nil)).Copy
+			return stored != nil && stored.StaleIfError == 0 && n.cache.Stats().Fills.Load() == 0
+		})
 	}
 	status.Store(http.StatusInternalServerError)
-	s.nodes[1].expectBody("Internal Server Error")
+	for _, n := range s.nodes {
+		n.expectBody("Internal Server Error")
+	}
 }
 
 func TestOwnersStaleCopyIsPreferredTo429(t *testing.T) {
@@ -54,8 +65,12 @@ func TestOwnersStaleCopyIsPreferredTo429(t *testing.T) {
 	owner.awaitCopy(true)
 	s.purge(true)
 	status.Store(http.StatusTooManyRequests)
+	before := len(s.originFetches())
 	for range 10 {
 		requester.expectBody("post")
+	}
+	if n := len(s.originFetches()) - before; n != 10 {
+		t.Errorf("%d origin requests for 10 clients, want none repeated after a 429", n)
 	}
 }
 

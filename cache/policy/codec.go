@@ -14,6 +14,9 @@ import (
 // codecVersion is the first byte of an encoded header. An unknown version makes the object a miss.
 const codecVersion = 1
 
+// versionWithOptions is codecVersion followed by optional fields. The only one is a Vary marker's withdrawnAt.
+const versionWithOptions, tagWithdrawnAt = 2, 1
+
 // Kinds of stored headers.
 const (
 	kindResponse     = 1 // a response
@@ -42,6 +45,10 @@ func (p *Response) Encode() []byte {
 		b = binary.AppendUvarint(b, uint64(len(p.varyBy)))
 		for _, name := range p.varyBy {
 			b = appendString(b, name)
+		}
+		if p.withdrawnAt != 0 { // a release that cannot decode this has a miss, and no withdrawn variant
+			b[0] = versionWithOptions
+			b = appendString(append(b, tagWithdrawnAt), string(binary.AppendVarint(nil, p.withdrawnAt)))
 		}
 		return b
 	}
@@ -85,7 +92,7 @@ func Decode(b []byte) (*Response, error) {
 	version, kind := d.byte(), d.byte()
 	p := &Response{}
 	switch {
-	case d.err == nil && version != codecVersion:
+	case d.err == nil && version != codecVersion && (version != versionWithOptions || kind != kindVary):
 		return nil, fmt.Errorf("%w: version %d", errEncoding, version)
 	case kind == kindVary:
 		p.salt = d.string()
@@ -93,6 +100,9 @@ func Decode(b []byte) (*Response, error) {
 		p.varyBy = make([]string, 0, 4)
 		for range d.count() {
 			p.varyBy = append(p.varyBy, d.string())
+		}
+		if version == versionWithOptions && d.byte() == tagWithdrawnAt {
+			p.withdrawnAt = (&decoder{rest: d.string()}).varint()
 		}
 	case kind == kindResponse || kind == kindSliced || kind == kindCompressible:
 		p.flags = d.byte()

@@ -59,6 +59,8 @@ func (p *Response) StaleWindows(rt *route.Route) (whileRevalidating, ifError tim
 	switch {
 	case p.hasFlag(flagNoCache):
 		return 0, 0, "the origin says no-cache"
+	case p.IsWithdrawn(rt):
+		return 0, 0, "withdrawn: the origin has refused the URL since"
 	case p.hasFlag(flagNeverStale):
 		return 0, 0, "the origin says must-revalidate or proxy-revalidate"
 	case p.staleIfError > 0:

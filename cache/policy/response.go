@@ -49,8 +49,10 @@ type Response struct {
 	slicedSize   int64
 	// salt is part of the keys of variants, slices or compressed copies.
 	salt string
+	// withdrawnAt is set on a Vary marker: variants that were fetched before it are withdrawn.
+	withdrawnAt int64
 
-	_ [56]byte // pads to a size class that is aligned to cache lines
+	_ [48]byte // pads to a size class that is aligned to cache lines
 }
 
 // Flags of an encoded response.

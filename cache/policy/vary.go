@@ -82,5 +82,5 @@ func (p *Response) Covers(names []string) bool { return p != nil && containsAll(
 
 // WithVariant returns the marker with one more variant counted.
 func (p *Response) WithVariant() *Response {
-	return &Response{varyBy: p.varyBy, salt: p.salt, variantCount: p.variantCount + 1}
+	return &Response{varyBy: p.varyBy, salt: p.salt, variantCount: p.variantCount + 1, withdrawnAt: p.withdrawnAt}
 }
