@@ -2,12 +2,7 @@ package admin
 
 // handover.go hands the admin listener over to the new process during a restart.
 
-import (
-	"log/slog"
-	"time"
-
-	"edgecdn/internal/listen"
-)
+import "time"
 
 const (
 	socketOwner = "admin"
@@ -17,16 +12,15 @@ const (
 	handoverPollInterval = 5 * time.Millisecond
 )
 
-// Preflight reports why New or Listen would fail. Like New it updates the token file, so it
-// must be the last check before a handover.
-func Preflight(cfg Config, dataDir string, sockets *listen.Sockets) error {
-	if address := cfg.WithDefaults().Listen; address != listenOff {
-		if err := sockets.Check(listen.TCP(socketOwner, address)); err != nil {
-			return err
-		}
+// TakeOver reads the revocations that another process has added since New, and retires the generated token if
+// it no longer works. Call it before Run, once this process has the data directory to itself.
+func (s *Server) TakeOver() {
+	if latest, err := openRevocationList(s.sources.DataDir); err == nil {
+		s.revocations = latest
+	} else {
+		s.log.Error("admin: a token that was revoked during the restart may still work", "err", err)
 	}
-	_, err := New(cfg, Sources{DataDir: dataDir}, slog.New(slog.DiscardHandler))
-	return err
+	s.renameUnusedToken()
 }
 
 // HandOver leaves new connections to another process that has the same socket, and gives

@@ -126,13 +126,26 @@ type logEvent struct {
 	address    netip.AddrPort
 }
 
-// New creates a Cluster and opens the node's port. The node joins only when Run is called. If Run is
-// never called, call Close.
+// New is Bind followed by Load.
 func New(cfg Config, hooks Hooks, log *slog.Logger) (*Cluster, error) {
 	return open(cfg, hooks, log, sockets{cfg.Sockets})
 }
 
 func open(cfg Config, hooks Hooks, log *slog.Logger, n network) (*Cluster, error) {
+	c, err := bind(cfg, hooks, log, n)
+	if err == nil {
+		c.Load()
+	}
+	return c, err
+}
+
+// Bind opens the cluster port. It neither reads from it nor changes the saved state, so another process
+// may still be this node. Call Load before Run.
+func Bind(cfg Config, hooks Hooks, log *slog.Logger) (*Cluster, error) {
+	return bind(cfg, hooks, log, sockets{cfg.Sockets})
+}
+
+func bind(cfg Config, hooks Hooks, log *slog.Logger, n network) (*Cluster, error) {
 	secrets, err := cfg.secrets()
 	if err != nil {
 		return nil, err
@@ -150,10 +163,8 @@ func open(cfg Config, hooks Hooks, log *slog.Logger, n network) (*Cluster, error
 	}
 	c.facts = newFacts(cfg.Name, filepath.Join(cfg.Dir, factsFile), &c.stats)
 	c.facts.broadcast = func(entry []byte) { _ = c.broadcast(kindFacts, entry) }
-	if err := c.facts.load(); errors.Is(err, errUnsupportedFactsVersion) {
+	if err := newFacts(cfg.Name, c.facts.path, new(Stats)).load(); errors.Is(err, errUnsupportedFactsVersion) {
 		return nil, err
-	} else if err != nil {
-		log.Error("cannot read the saved cluster state: fetching it from the other nodes", "err", err)
 	}
 	if c.credentials, err = newCredentials(cfg.Label, cfg.Name, secrets); err != nil {
 		return nil, fmt.Errorf("cluster: keys: %w", err)
@@ -161,27 +172,34 @@ func open(cfg Config, hooks Hooks, log *slog.Logger, n network) (*Cluster, error
 	if c.keyring, err = memberlist.NewKeyring(c.credentials.keys(), c.credentials.keys()[0]); err != nil {
 		return nil, fmt.Errorf("cluster: keys: %w", err)
 	}
-	known, err := readPeers(cfg.Dir)
-	if err != nil {
-		log.Warn("cannot read the saved list of nodes: joining through the seeds only", "err", err)
-	}
-	for _, m := range known {
-		if m.Name != cfg.Name {
-			c.members[m.Name] = m
-		}
-	}
 	c.gossiper = c.newGossiper(memberlistPreset(cfg.Preset).RetransmitMult)
-	boot := incrementBootCount(cfg.Dir, log)
 	if c.transport, err = newTransport(n, cfg.Listen, &c.stats); err != nil {
 		return nil, err
 	}
 	if c.transport.advertisedAddr, err = c.advertiseAddress(); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
-	c.self = Member{Name: cfg.Name, BootCount: boot, Self: true, Status: Alive, StatusChangedAt: time.Now(), Phase: Joining, Address: c.transport.advertisedAddr, Release: protocolLevel}
+	c.self = Member{Name: cfg.Name, Self: true, Status: Alive, StatusChangedAt: time.Now(), Phase: Joining, Address: c.transport.advertisedAddr, Release: protocolLevel}
 	c.updateSelf(cfg)
 	c.self.processID = rand.Uint64()
 	return c, nil
+}
+
+// Load reads the saved state and counts this start. No other process may be changing that state.
+func (c *Cluster) Load() {
+	if err := c.facts.load(); err != nil {
+		c.log.Error("cannot read the saved cluster state: fetching it from the other nodes", "err", err)
+	}
+	known, err := readPeers(c.cfg.Dir)
+	if err != nil {
+		c.log.Warn("cannot read the saved list of nodes: joining through the seeds only", "err", err)
+	}
+	for _, m := range known {
+		if m.Name != c.cfg.Name {
+			c.members[m.Name] = m
+		}
+	}
+	c.self.BootCount = incrementBootCount(c.cfg.Dir, c.log)
 }
 
 // updateSelf copies the settings in cfg to c.self. c.mu must be held, unless c is not yet shared.

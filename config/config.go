@@ -291,6 +291,7 @@ func (c *Config) validate(report func(path, problem string)) {
 			c.DNS.Validate(under("dns"))
 		}
 		c.Admin.Validate(under("admin"))
+		c.claimListeners(report)
 		return
 	}
 	c.validateTopLevel(report)

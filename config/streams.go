@@ -1,6 +1,6 @@
 package config
 
-// streams.go checks streams against each other and against the other sections.
+// streams.go checks streams, and the listen addresses of all sections, against each other.
 
 import (
 	"fmt"
@@ -27,38 +27,45 @@ func (c *Config) fillStreamDefaults() {
 }
 
 // claimedAddress is an address to listen on, and the key that names it.
-type claimedAddress struct{ address, path string }
+type claimedAddress struct{ address, owner string }
 
 // claimedAddresses holds the listen addresses of one transport, TCP or UDP, by port.
 type claimedAddresses map[uint16][]claimedAddress
 
-// claim adds addresses and reports those that overlap with earlier ones.
+// claim adds the addresses of a list, and reports those that overlap with earlier ones.
 func (c claimedAddresses) claim(path string, addresses []string, report func(path, problem string)) {
 	for i, address := range addresses {
-		port := listen.Parse(address).Port()
-		if at := slices.IndexFunc(c[port], func(other claimedAddress) bool { return listen.Overlap(address, other.address) }); at >= 0 {
-			report(fmt.Sprintf("%s[%d]", path, i), fmt.Sprintf("%q is already used by %s: choose another address or port", address, c[port][at].path))
-		} else if port != 0 {
-			c[port] = append(c[port], claimedAddress{address, path})
-		}
+		c.claimOne(fmt.Sprintf("%s[%d]", path, i), path, address, report)
 	}
 }
 
-// otherListeners returns the addresses of all sections but streams.
-func (c *Config) otherListeners() (tcp, udp claimedAddresses) {
-	tcp, udp = claimedAddresses{}, claimedAddresses{}
-	ignore := func(string, string) {} // each section reports its own problems
-	tcp.claim("server.http", c.Server.HTTP, ignore)
-	tcp.claim("server.https (use names to share it)", c.Server.HTTPS, ignore)
-	tcp.claim("admin.listen", []string{c.Admin.Listen}, ignore)
-	if *c.Server.HTTP3 {
-		udp.claim("server.https for HTTP/3", c.Server.HTTPS, ignore)
+func (c claimedAddresses) claimOne(path, owner, address string, report func(path, problem string)) {
+	port := listen.Parse(address).Port()
+	at := slices.IndexFunc(c[port], func(other claimedAddress) bool { return listen.Overlap(address, other.address) })
+	if at >= 0 {
+		report(path, fmt.Sprintf("%q is already used by %s: choose another address or port%s", address, c[port][at].owner, listen.OverlapHint(address, c[port][at].address)))
+	} else if port != 0 {
+		c[port] = append(c[port], claimedAddress{address, owner})
 	}
-	for _, claimed := range []claimedAddresses{tcp, udp} {
-		claimed.claim("cluster.listen", []string{c.Cluster.Listen}, ignore)
-		if c.DNS != nil {
-			claimed.claim("dns.listen", c.DNS.Listen, ignore)
+}
+
+// claimListeners returns the addresses of all sections but streams, and reports those that cannot be bound together.
+func (c *Config) claimListeners(report func(path, problem string)) (tcp, udp claimedAddresses) {
+	tcp, udp = claimedAddresses{}, claimedAddresses{}
+	ignore := func(string, string) {} // server checks its own addresses, and each UDP address here is a TCP address too
+	if !c.dnsOnly {
+		tcp.claim("server.http", c.Server.HTTP, ignore)
+		tcp.claim("server.https (use names to share it)", c.Server.HTTPS, ignore)
+		if *c.Server.HTTP3 {
+			udp.claim("server.https for HTTP/3", c.Server.HTTPS, ignore)
 		}
+		tcp.claimOne("cluster.listen", "cluster.listen", c.Cluster.Listen, report)
+		udp.claimOne("cluster.listen", "cluster.listen", c.Cluster.Listen, ignore)
+	}
+	tcp.claimOne("admin.listen", "admin.listen", c.Admin.Listen, report)
+	if c.DNS != nil {
+		tcp.claim("dns.listen", c.DNS.Listen, report)
+		udp.claim("dns.listen", c.DNS.Listen, ignore)
 	}
 	return tcp, udp
 }
@@ -68,7 +75,7 @@ func (c *Config) validateStreams(report func(path, problem string)) {
 		report("streams", fmt.Sprintf("too many streams (%d): the limit is %d", len(c.Streams), streamsMax))
 		return
 	}
-	tcp, udp := c.otherListeners()
+	tcp, udp := c.claimListeners(report)
 	owners := map[string]string{} // server name to stream path
 	for _, name := range slices.Sorted(maps.Keys(c.Streams)) {
 		at, s := joinPath("streams", name), c.Streams[name]

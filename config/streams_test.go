@@ -2,6 +2,7 @@ package config
 
 import (
 	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -49,6 +50,27 @@ streams:
 		}
 		if !strings.Contains(err.Error(), "edge.yaml:4: streams.b."+want) {
 			t.Errorf("%s: got %q, want %q", keys, err, want)
+		}
+	}
+}
+
+func TestListenersThatCannotBeBoundTogether(t *testing.T) {
+	const site, zone = "origins: {o: {url: 'http://192.0.2.1'}}\nhosts: [{names: [a.test], origin: o}]\n", "zones: [{name: a.example, name_servers: [ns.example]}]}"
+	for text, want := range map[string]string{
+		site + `server: {http: ["0.0.0.0:80", "[::]:80"]}`:                             `server.http[1]: "[::]:80" is already used by http[0]: give each listener its own address; 0.0.0.0 and [::] each include`,
+		site + `server: {http: [":80"], https: ["127.0.0.1:80"]}`:                      `server.https[0]: "127.0.0.1:80" is already used by http[0]`,
+		site + `server: {http: [":8081"]}`:                                             `admin.listen: "127.0.0.1:8081" is already used by server.http`,
+		site + "node: a\ncluster: {listen: ':8081', secrets: [0123456789abcdef]}":      `admin.listen: "127.0.0.1:8081" is already used by cluster.listen`,
+		`dns: {listen: ["0.0.0.0:53", "[::]:53"], ` + zone:                             `dns.listen[1]: "[::]:53" is already used by dns.listen`,
+		site + `server: {http: ["127.0.0.1:80", "[::1]:80", ":0"], https: [":0"]}`:     "",
+		"admin: {listen: '127.0.0.1:8080'}\ndns: {listen: ['127.0.0.1:8443'], " + zone: "", // edge dns opens no HTTP listener
+	} {
+		file := filepath.Join(t.TempDir(), "edge.yaml")
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := LoadAny(file); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+			t.Errorf("%s:\ngot %v, want %q", text, err, want)
 		}
 	}
 }

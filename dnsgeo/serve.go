@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
 	"runtime"
 	"slices"
@@ -32,15 +31,6 @@ const socketOwner = "dns"
 
 // shutdownGracePeriod lets a TCP query in flight finish when the responder stops.
 const shutdownGracePeriod = 500 * time.Millisecond
-
-// Preflight reports why New or Listen would fail, without disturbing a running responder.
-func Preflight(cfg Config, registry *listen.Sockets) error {
-	_, err := New(cfg, slog.New(slog.DiscardHandler))
-	for _, address := range cfg.Listen {
-		err = errors.Join(err, registry.Check(listen.TCP(socketOwner, address), listen.UDP(socketOwner, address)))
-	}
-	return err
-}
 
 // Listen opens the sockets.
 func (r *Responder) Listen() error {

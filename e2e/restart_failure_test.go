@@ -44,7 +44,7 @@ func TestFailedRestartChangesNothing(t *testing.T) {
 		{"hosts:", "node: a\ncluster: {listen: '" + inUse + "', secrets: [0123456789abcdef]}\nhosts:", inUse + ".*in use"},
 		{"hosts:", "streams: {s: {listen: ['" + inUse + "'], endpoints: [{address: '127.0.0.1:9'}]}}\nhosts:", inUse + ".*in use"},
 		{"hosts:", "dns: {listen: ['" + inUse + "'], zones: [{name: a.example, name_servers: [ns.example]}]}\nhosts:", inUse + ".*in use"},
-		{`"{http}"`, `"fd:http"`, "no suitable socket"},
+		{`"{http}"`, `"fd:http"`, "no socket named.*systemctl restart"},
 		{`format: "off"`, "path: " + garbage + "/log", "not a directory"},
 		{"{data}/cache", garbage + "/cache", "not a directory"},
 		{"  limits:", "  tls: {certificates: [{cert: " + garbage + ", key: " + garbage + "}]}\n  limits:", "garbage"},

@@ -11,8 +11,8 @@ import (
 	"edgecdn/view"
 )
 
-// openCerts loads the stored certificates. The server does not exist yet.
-func (n *node) openCerts(cfg *config.Config) {
+// newCerts creates the certificate manager. The server does not exist yet.
+func (n *node) newCerts(cfg *config.Config) {
 	self := certs.Node{
 		Name: cfg.Node, Data: cfg.Data, DNS: &n.txtRecords, ReadyChanged: n.announcePhase,
 		Listeners: func() (http, https []string) { return n.server.Addresses() },
@@ -22,7 +22,7 @@ func (n *node) openCerts(cfg *config.Config) {
 	if n.cluster != nil {
 		self.Cluster = n.cluster
 	}
-	n.certs = certs.Open(self, n.log)
+	n.certs = certs.New(self, n.log)
 }
 
 func certsConfig(cfg *config.Config) certs.Config {

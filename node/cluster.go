@@ -18,16 +18,10 @@ import (
 // purgeMessageKind is the kind of the cluster messages that replicate purges.
 const purgeMessageKind = cluster.KindMin
 
-// openCluster creates n.cluster if a cluster is configured.
-func (n *node) openCluster(cfg *config.Config) (err error) {
-	if !cfg.Cluster.Enabled() {
-		return nil
-	}
+// loadCluster reads the cluster's saved state.
+func (n *node) loadCluster(cfg *config.Config) {
 	n.coldStart.open(cfg.Data)
-	n.cluster, err = cluster.New(n.clusterConfig(cfg), cluster.Hooks{Report: n.healthReport}, n.log)
-	if err != nil {
-		return err
-	}
+	n.cluster.Load()
 	n.cluster.Facts().Watch(cluster.KindRevoked, func(all []cluster.Fact) {
 		for _, f := range all {
 			if err := n.admin.Revoke(f.Key, string(f.Value), f.Node); err != nil {
@@ -35,7 +29,6 @@ func (n *node) openCluster(cfg *config.Config) (err error) {
 			}
 		}
 	})
-	return nil
 }
 
 // clusterConfig returns the cluster section of cfg, completed with the node's version, sockets and

@@ -26,9 +26,9 @@ const lockFile = "edge.lock"
 const AddrFile = "admin.addr"
 
 type dataDir struct {
-	dir        string
-	lock       *os.File
-	handedOver bool
+	dir    string
+	lock   *os.File
+	shared bool // another process of a restart has the lock too, and uses the directory
 }
 
 // lockHandoverKey is the key under which a restart passes the lock to the new process, so that no other
@@ -97,7 +97,7 @@ func inheritDataDir(dir string, sockets *listen.Sockets) (*dataDir, error) {
 		lock := os.NewFile(uintptr(fd), lockFile)
 		held, _ := lock.Stat()
 		if wanted, _ := os.Stat(filepath.Join(dir, lockFile)); os.SameFile(held, wanted) {
-			return &dataDir{dir: dir, lock: lock}, nil
+			return &dataDir{dir: dir, lock: lock, shared: true}, nil
 		}
 	}
 	return nil, fmt.Errorf("data: %s is not the directory of the running node: stop and start it to make this change", dir)
@@ -130,13 +130,13 @@ func (d *dataDir) removeRuntimeFiles() {
 
 // handOver leaves the directory to the new process, which shares the lock.
 func (d *dataDir) handOver() {
-	d.handedOver = true
+	d.shared = true
 	_ = d.lock.Close() // nothing was written
 }
 
-// release removes the runtime files and unlocks the directory, unless it has been handed over.
+// release removes the runtime files and unlocks the directory, unless another process uses it.
 func (d *dataDir) release() {
-	if d.handedOver {
+	if d.shared {
 		return
 	}
 	d.removeRuntimeFiles()

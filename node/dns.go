@@ -59,9 +59,8 @@ func CheckDNS(cfg *config.Config) (warnings []string, err error) {
 	return warnings, nil
 }
 
-// openDNS creates the responder and opens its sockets, if DNS is configured.
-func (n *node) openDNS(cfg *config.Config) error {
-	n.openTXTRecords()
+// bindDNS creates the responder and opens its sockets, if DNS is configured.
+func (n *node) bindDNS(cfg *config.Config) error {
 	if cfg.DNS == nil || len(cfg.DNS.Listen) == 0 {
 		return nil
 	}

@@ -39,7 +39,11 @@ func (n *node) membersAsDNSNodes() []dnsgeo.Node {
 	if last := n.restarts.membersAtHandover.Load(); last != nil {
 		return slices.Clone(*last)
 	}
-	nodes := dnsNodes(n.cluster.Members(), n.replicator.Lags())
+	var lags map[string]time.Duration
+	if n.replicator != nil { // the responder is created first
+		lags = n.replicator.Lags()
+	}
+	nodes := dnsNodes(n.cluster.Members(), lags)
 	for i := range nodes {
 		nodes[i].Warning = privateAddressWarning(&n.reloader.Current().Cluster, nodes[i].Name, nodes[i].Addresses)
 	}

@@ -27,17 +27,15 @@ func (n *node) addressPurgeRoute(method, host string, client netip.Addr) *route.
 	return n.routeTable.Load().AddressPurgeRoute(method, host, client)
 }
 
-// interceptPurges passes all requests except purges to next, so that no origin sees a purge.
-func (n *node) interceptPurges(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !route.IsPurgeMethod(r.Method) {
-			next.ServeHTTP(w, r)
-		} else if req := message.FromContext(r.Context()); req.Route.IsPurge(r.Method) {
+// handleRequest passes all requests except purges to the cache, so that no origin sees a purge.
+func (n *node) handleRequest(w http.ResponseWriter, r *http.Request) {
+	if route.IsPurgeMethod(r.Method) {
+		if req := message.FromContext(r.Context()); req.Route.IsPurge(r.Method) {
 			n.servePurge(w, r, req)
-		} else {
-			next.ServeHTTP(w, r)
+			return
 		}
-	})
+	}
+	n.cache.ServeHTTP(w, r)
 }
 
 func (n *node) servePurge(w http.ResponseWriter, r *http.Request, req *message.Request) {

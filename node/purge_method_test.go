@@ -119,7 +119,7 @@ func TestPurgeInEarlyData(t *testing.T) {
 	w := httptest.NewRecorder()
 	r := httptest.NewRequest(methodPurge, "https://www.example.com/", nil)
 	r = r.WithContext(message.NewContext(r.Context(), &message.Request{EarlyData: true, Route: new(route.Route)}))
-	(&node{}).interceptPurges(nil).ServeHTTP(w, r)
+	(&node{}).handleRequest(w, r)
 	if w.Code != http.StatusTooEarly {
 		t.Errorf("status %d", w.Code)
 	}

@@ -10,21 +10,18 @@ import (
 	"edgecdn/purge"
 )
 
-// openReplicator opens the cluster, sets up purge replication and raises the fence if necessary. It
+// openReplicator loads the cluster's state, sets up purge replication and raises the fence if necessary. It
 // must run before anything is served.
-func (n *node) openReplicator(cfg *config.Config) error {
-	if err := n.openCluster(cfg); err != nil {
-		return err
-	}
+func (n *node) openReplicator(cfg *config.Config) {
 	if n.cluster == nil {
 		n.replicator = purge.NewReplicator(n.purges, n.cache.Purges(), nil, true, n.log)
-		return nil
+		return
 	}
+	n.loadCluster(cfg)
 	n.replicator = purge.NewReplicator(n.purges, n.cache.Purges(), purgeMesh{n}, len(cfg.Cluster.Seeds) == 0, n.log)
 	n.cluster.Handle(purgeMessageKind, n.replicator.Receive)
 	n.replicator.Begin()
 	n.openPeers(cfg)
-	return nil
 }
 
 // releaseFence lifts the fence at an operator's request.

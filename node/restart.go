@@ -39,7 +39,7 @@ type restartState struct {
 	sockets        listen.Sockets
 	predecessor    *handover.Predecessor
 	inheritedState handover.State
-	preloaded      *store.Preloaded
+	storeStartup   store.Startup
 	mailbox        *handover.Mailbox // for invalidations
 	failures       atomic.Uint64
 
@@ -104,7 +104,7 @@ func (n *node) startSuccessor(ctx context.Context) (*handover.Successor, error) 
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	next, err := handover.Start(ctx, r.executablePath, &r.sockets, func() {
+	next, err := handover.Start(ctx, r.executablePath, &r.sockets, cacheDirectories(n.reloader.Current()), func() {
 		if !n.dnsOnly {
 			n.store.PrepareHandOver(ctx)
 		}

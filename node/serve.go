@@ -37,18 +37,17 @@ func (n *node) serve(ctx context.Context, cfg *config.Config, file string, hangu
 	defer n.restarts.mailbox.Close()
 	n.state.startedAt = time.Now()
 	n.reloader = config.NewReloader(file, cfg, n.checkConfig, n.applyUnlessReplaced)
-	if err := n.openAdmin(cfg); err != nil {
-		return err
-	}
 	n.tasks = newTasks()
 	if n.restarts.predecessor == nil {
-		n.tasks.admin.start(n.admin.Run)
+		err = n.start(cfg)
+	} else {
+		err = n.takeOver(ctx, cfg)
 	}
-	open, run := n.open, n.run
-	if n.dnsOnly {
-		open, run = n.openDNS, n.runDNSOnly
-	}
-	if err = open(cfg); err == nil {
+	if err == nil {
+		run := n.run
+		if n.dnsOnly {
+			run = n.runDNSOnly
+		}
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		defer context.AfterFunc(n.tasks.ctx, cancel)()
@@ -91,7 +90,7 @@ func (n *node) run(ctx context.Context, cfg *config.Config, hangups <-chan os.Si
 	n.drainPeers(t.ctx)
 	n.proxy.Close()
 	n.cache.Close() // ends the fills that have no client left
-	if !n.dataDir.handedOver {
+	if !n.dataDir.shared {
 		n.stopPredecessors()
 		n.warnOfUnreplicatedSites(t.ctx)
 	}
@@ -119,8 +118,14 @@ func (n *node) beginServing(hangups <-chan os.Signal) *restartSocket {
 	return commands
 }
 
-// close releases the resources that open acquired. It also works if open failed partway.
+// close releases the resources that the start acquired. It also works if that failed partway.
 func (n *node) close() error {
+	if reserved := n.restarts.storeStartup.Reserved; reserved != nil {
+		reserved.Close()
+	}
+	if n.server != nil {
+		n.server.Close()
+	}
 	if n.streams != nil {
 		n.streams.Close()
 	}

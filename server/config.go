@@ -95,7 +95,7 @@ func (c Config) WithDefaults() Config {
 
 // Validate reports each invalid setting with its key path, relative to this section. It opens no files.
 func (c *Config) Validate(report func(path, problem string)) {
-	seen := map[string]string{}
+	var seen, paths []string
 	for _, list := range []struct {
 		key       string
 		addresses []string
@@ -104,10 +104,12 @@ func (c *Config) Validate(report func(path, problem string)) {
 			path := fmt.Sprintf("%s[%d]", list.key, i)
 			if problem := addressProblem(address); problem != "" {
 				report(path, problem)
-			} else if other, taken := seen[address]; taken && !strings.HasSuffix(address, ":0") {
-				report(path, fmt.Sprintf("%q is already used by %s: give each listener its own address", address, other))
+			} else if at := slices.IndexFunc(seen, func(other string) bool {
+				return listen.Overlap(address, other) || address == other && !strings.HasSuffix(address, ":0")
+			}); at >= 0 {
+				report(path, fmt.Sprintf("%q is already used by %s: give each listener its own address%s", address, paths[at], listen.OverlapHint(address, seen[at])))
 			}
-			seen[address] = path
+			seen, paths = append(seen, address), append(paths, path)
 		}
 	}
 	if c.AltSvcPort < 0 || c.AltSvcPort > 65535 {

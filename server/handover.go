@@ -4,17 +4,11 @@ package server
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"log/slog"
 	"net/http"
 	"net/netip"
-	"os"
-	"strings"
 	"time"
 
 	"edgecdn/access"
-	"edgecdn/certs"
 	"edgecdn/internal/listen"
 	"edgecdn/route"
 )
@@ -39,53 +33,6 @@ func unixKey(path string) listen.Key {
 
 func activationKey(name string) listen.Key {
 	return listen.Key{Owner: socketOwner, Network: "fd", Address: name}
-}
-
-// Preflight reports why New or Listen would fail, without disturbing a running server.
-func Preflight(config Config, acme certs.Config, sockets *listen.Sockets) error {
-	s := &Server{config: config.WithDefaults(), sockets: sockets, log: slog.New(slog.DiscardHandler)}
-	next, err := s.loadLiveConfig(config)
-	if err == nil {
-		s.liveConfig.Store(next)
-		err = certs.Preflight(acme, s.HasCertificateFile)
-	}
-	for _, address := range s.config.HTTP {
-		err = errors.Join(err, s.checkAddress("http", address, false))
-	}
-	for _, address := range s.config.HTTPS {
-		err = errors.Join(err, s.checkAddress("https", address, *s.config.HTTP3))
-	}
-	if log := s.config.AccessLog; err == nil && log.Path != "" && log.Format != "off" {
-		file, err := os.OpenFile(log.Path, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o640)
-		if err != nil {
-			return fmt.Errorf("server: access_log.path: %w", err)
-		}
-		return file.Close()
-	}
-	return err
-}
-
-func (s *Server) checkAddress(key, address string, wantUDP bool) error {
-	if path, ok := strings.CutPrefix(address, unixScheme); ok {
-		if s.sockets.InheritedCount(unixKey(path)) > 0 {
-			return nil
-		}
-		ln, err := listenUnix(key, path, s.config.unixMode())
-		if err != nil {
-			return err
-		}
-		return ln.Close()
-	}
-	if name, ok := strings.CutPrefix(address, fdScheme); ok {
-		if s.sockets.InheritedCount(activationKey(name)) == 0 || !wantUDP && s.sockets.InheritedCount(activationUDPKey(name)) > 0 {
-			return fmt.Errorf("server: %s: the running node has no suitable socket %s: change the socket unit and use systemctl restart", key, address)
-		}
-		return nil
-	}
-	if wantUDP {
-		return s.sockets.Check(listen.TCP(addressOwner(key, address), address), listen.UDP(addressOwner(key, address), address))
-	}
-	return s.sockets.Check(listen.TCP(addressOwner(key, address), address))
 }
 
 func activationUDPKey(name string) listen.Key {

@@ -62,7 +62,7 @@ func readActivationEnv(env func(string) string) (inheritedFDs, error) {
 func (all inheritedFDs) take(key, name string) (s sockets, err error) {
 	fds := all[name]
 	if len(fds) == 0 {
-		return s, fmt.Errorf("server: %s: no socket named %q was inherited: set FileDescriptorName=%s in the socket unit, and start the node through that unit", key, name, name)
+		return s, fmt.Errorf("server: %s: no socket named %q was inherited: set FileDescriptorName=%s in the socket unit, and start the node through that unit, or with systemctl restart if it runs", key, name, name)
 	}
 	delete(all, name)
 	for _, fd := range fds {

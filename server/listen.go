@@ -21,9 +21,10 @@ import (
 // configured port is 0.
 const maxPortAttempts = 20
 
-// Listen opens every configured address: TCP and, for HTTP/3, UDP on the same port. On an error it
-// leaves none open. Calls after a successful one do nothing.
-func (s *Server) Listen() error {
+// Bind opens every configured address: TCP and, for HTTP/3, UDP on the same port. It reads from no socket
+// and changes none that is inherited, so another process may be serving them. On an error it leaves none
+// open. Calls after a successful one do nothing.
+func (s *Server) Bind() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.listeners != nil {
@@ -32,13 +33,33 @@ func (s *Server) Listen() error {
 	if len(s.config.HTTP)+len(s.config.HTTPS) == 0 && s.streams == nil {
 		return errors.New("server: no listener: configure http or https, such as http: [127.0.0.1:8080]")
 	}
-	var opened closers
-	err := s.openListeners(&opened)
-	if err != nil {
-		s.listeners, s.engines = nil, nil
-		return errors.Join(err, opened.close())
+	return s.closeIfFailed(s.openListeners())
+}
+
+// Listen calls Bind, and then makes this process the one that uses the sockets.
+func (s *Server) Listen() error {
+	err := s.Bind()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for ; err == nil && len(s.takeovers) > 0; s.takeovers = s.takeovers[1:] {
+		if err = s.takeovers[0](); err != nil {
+			return s.closeIfFailed(err)
+		}
 	}
-	return nil
+	return err
+}
+
+func (s *Server) closeIfFailed(err error) error {
+	if err != nil {
+		err = errors.Join(err, s.opened.close())
+		s.listeners, s.engines, s.opened, s.takeovers = nil, nil, nil, nil
+	}
+	return err
+}
+
+// Close closes the sockets of a server that has not run.
+func (s *Server) Close() {
+	_ = s.opened.close() // Run may have closed them
 }
 
 type closers []interface{ Close() error }
@@ -60,7 +81,7 @@ const (
 type sockets struct {
 	streamListeners []net.Listener
 	udpConns        []*net.UDPConn
-	isGroup         bool // udpConns share one port
+	groupKey        listen.Key // set if this process may add sockets to the port of udpConns[0]
 }
 
 func (s *sockets) close() (err error) {
@@ -73,14 +94,14 @@ func (s *sockets) close() (err error) {
 	return err
 }
 
-func (s *Server) openListeners(opened *closers) error {
+func (s *Server) openListeners() error {
 	activated, err := readActivationEnv(os.Getenv)
 	if err != nil {
 		return err
 	}
 	for i, address := range s.config.HTTP {
 		key := "http[" + strconv.Itoa(i) + "]"
-		found, err := s.listen(key, address, false, activated, opened)
+		found, err := s.listen(key, address, false, activated)
 		if err != nil {
 			return err
 		}
@@ -91,11 +112,11 @@ func (s *Server) openListeners(opened *closers) error {
 	}
 	for i, address := range s.config.HTTPS {
 		key := "https[" + strconv.Itoa(i) + "]"
-		found, err := s.listen(key, address, *s.config.HTTP3, activated, opened)
+		found, err := s.listen(key, address, *s.config.HTTP3, activated)
 		if err != nil {
 			return err
 		}
-		if err := s.openHTTPS(key, &found, opened); err != nil {
+		if err := s.openHTTPS(key, &found); err != nil {
 			return err
 		}
 	}
@@ -103,7 +124,7 @@ func (s *Server) openListeners(opened *closers) error {
 	return nil
 }
 
-func (s *Server) openHTTPS(key string, found *sockets, opened *closers) error {
+func (s *Server) openHTTPS(key string, found *sockets) error {
 	for _, ln := range found.streamListeners {
 		d := &gate.Listener{Gate: s.gate, Scheme: "https", Address: listenerName(ln.Addr())}
 		if len(found.udpConns) > 0 {
@@ -112,10 +133,27 @@ func (s *Server) openHTTPS(key string, found *sockets, opened *closers) error {
 		}
 		s.listeners, s.engines = append(s.listeners, d), append(s.engines, s.newTCPEngine(d, key, ln, s.tlsConfig(false)))
 	}
-	group := &quicGroup{tokenKey: newTicketKey()}
+	if len(found.udpConns) == 0 {
+		return nil
+	}
+	secret, err := loadResetSecret(s.config.Data)
+	s.takeovers = append(s.takeovers, func() error { return s.startQUIC(key, found, secret) })
+	return err
+}
+
+// startQUIC creates the HTTP/3 engines of an address. Unlike the others, they read from their sockets at once.
+func (s *Server) startQUIC(key string, found *sockets, resetSecret []byte) error {
+	isGroup := found.groupKey != listen.Key{}
+	if isGroup {
+		found.udpConns = s.openQUICGroup(found.groupKey, found.udpConns[0])
+		for _, udp := range found.udpConns[1:] {
+			s.opened = append(s.opened, udp)
+		}
+	}
+	group := &quicGroup{resetSecret: resetSecret, tokenKey: newTicketKey()}
 	for i, udp := range found.udpConns {
 		member := groupMember{UDPConn: udp, group: group}
-		if found.isGroup {
+		if isGroup {
 			member.index = i
 		}
 		quicListener := &gate.Listener{Gate: s.gate, Scheme: "https", Address: udp.LocalAddr().String()}
@@ -123,14 +161,14 @@ func (s *Server) openHTTPS(key string, found *sockets, opened *closers) error {
 		if err != nil {
 			return err
 		}
-		*opened = append(*opened, engine.transport)
+		s.opened = append(s.opened, engine.transport)
 		s.engines = append(s.engines, engine)
 	}
 	return nil
 }
 
-// listen opens the sockets of an address and appends them to opened.
-func (s *Server) listen(key, address string, wantUDP bool, activated inheritedFDs, opened *closers) (found sockets, err error) {
+// listen opens the sockets of an address and appends them to s.opened.
+func (s *Server) listen(key, address string, wantUDP bool, activated inheritedFDs) (found sockets, err error) {
 	if path, ok := strings.CutPrefix(address, unixScheme); ok {
 		ln, err := s.openUnix(key, path)
 		if err != nil {
@@ -154,14 +192,14 @@ func (s *Server) listen(key, address string, wantUDP bool, activated inheritedFD
 		}
 		found.streamListeners = []net.Listener{tcp}
 		if udp != nil {
-			found.udpConns, found.isGroup = s.openQUICGroup(listen.UDP(addressOwner(key, address), address), udp), true
+			found.udpConns, found.groupKey = []*net.UDPConn{udp}, listen.UDP(addressOwner(key, address), address)
 		}
 	}
 	for _, ln := range found.streamListeners {
-		*opened = append(*opened, ln)
+		s.opened = append(s.opened, ln)
 	}
 	for _, udp := range found.udpConns {
-		*opened = append(*opened, udp)
+		s.opened = append(s.opened, udp)
 	}
 	return found, nil
 }
@@ -172,11 +210,13 @@ func (s *Server) openUnix(key, path string) (net.Listener, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Set unlinking and the mode here too, because the socket may be inherited.
-	ln.(*net.UnixListener).SetUnlinkOnClose(true)
-	if err := os.Chmod(path, mode); err != nil {
-		s.log.Warn("cannot set the mode of a unix socket", "err", err)
-	}
+	s.takeovers = append(s.takeovers, func() error { // the socket may be inherited
+		ln.(*net.UnixListener).SetUnlinkOnClose(true)
+		if err := os.Chmod(path, mode); err != nil {
+			s.log.Warn("cannot set the mode of a unix socket", "err", err)
+		}
+		return nil
+	})
 	return ln, nil
 }
 

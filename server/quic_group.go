@@ -23,6 +23,7 @@ const coresPerQUICSocket, quicSocketsMax = 2, 256 / numProcessTags
 
 // quicGroup is what the sockets of a group share.
 type quicGroup struct {
+	resetSecret []byte
 	// tokenKey is shared because a returning client may reach any socket.
 	tokenKey quic.TokenGeneratorKey
 	// openConns keeps all sockets open until the last connection ends, because the kernel renumbers them

@@ -314,22 +314,27 @@ func TestBothTransportsServeTheSameCertificate(t *testing.T) {
 
 func TestResetKeyIsKeptForEachListener(t *testing.T) {
 	data := t.TempDir()
-	first, err := statelessResetKey(data, "127.0.0.1:1")
+	first, err := resetKeyIn(data, "127.0.0.1:1")
 	if err != nil {
 		t.Fatal(err)
 	}
-	again, err := statelessResetKey(data, "127.0.0.1:1")
+	again, err := resetKeyIn(data, "127.0.0.1:1")
 	if err != nil || *again != *first {
 		t.Errorf("the key changed with a restart: %v", err)
 	}
-	if other, err := statelessResetKey(data, "127.0.0.1:2"); err != nil || *other == *first {
+	if other, err := resetKeyIn(data, "127.0.0.1:2"); err != nil || *other == *first {
 		t.Errorf("two sockets share a key: %v", err)
 	}
-	if other, err := statelessResetKey(t.TempDir(), "127.0.0.1:1"); err != nil || *other == *first {
+	if other, err := resetKeyIn(t.TempDir(), "127.0.0.1:1"); err != nil || *other == *first {
 		t.Errorf("two nodes share a key: %v", err)
 	}
 	info, err := os.Stat(filepath.Join(data, "tls", "quic-reset.key"))
 	if err != nil || info.Mode() != 0o600 {
 		t.Error(info.Mode(), err)
 	}
+}
+
+func resetKeyIn(data, listener string) (*[32]byte, error) {
+	secret, err := loadResetSecret(data)
+	return (*[32]byte)(statelessResetKey(secret, listener)), err
 }

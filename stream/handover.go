@@ -3,7 +3,6 @@ package stream
 // handover.go passes the listeners to the new process during a restart.
 
 import (
-	"errors"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -19,14 +18,11 @@ func (f frontend) socketKey() listen.Key {
 	return listen.TCP(owner, f.address.String())
 }
 
-// Preflight reports the addresses that Apply could not bind.
-func Preflight(configs map[string]Config, sockets *listen.Sockets) (err error) {
-	for name, cfg := range configs {
-		for _, key := range listenerKeys(name, &cfg) {
-			err = errors.Join(err, sockets.Check(key.socketKey()))
-		}
-	}
-	return err
+// Bind opens the listeners of configs, but reads from none until Apply. Another process may be serving them.
+func (p *Proxy) Bind(configs map[string]Config) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.bind(configs)
 }
 
 // HandOver leaves new connections and all datagrams from clients to another process that has the

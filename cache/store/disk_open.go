@@ -33,7 +33,11 @@ func (d *Disk) openVolumes(configs []DiskConfig, log *slog.Logger) error {
 			return fmt.Errorf("disk: invalid directory %q with size %s: set a path and at least %s", c.Path, c.Bytes, diskBytesMin)
 		}
 		v := newVolume(c, d.tuning, log)
+		v.lock = d.tuning.startup.Reserved.take(v.dir)
 		ok, err := v.openDirectory()
+		if err != nil && !isDeviceError(err) && d.tuning.startup.Reserved != nil { // it is too late to refuse a restart
+			err = fmt.Errorf("%w: %w", errDirectoryUnusable, err)
+		}
 		v = d.tuning.startup.Preloaded.replace(v)
 		v.files.max = max(d.tuning.filesMax/int64(len(configs)), 4)
 		d.volumes = append(d.volumes, v)
@@ -47,12 +51,11 @@ func (d *Disk) openVolumes(configs []DiskConfig, log *slog.Logger) error {
 			unformatted = append(unformatted, v)
 		}
 	}
-	d.seed, d.seedFromDisk = rand.Uint64(), len(formatted) > 0
-	for i, v := range formatted {
-		if i > 0 && v.format.seed != d.seed {
-			return fmt.Errorf("disk: %s and %s belong to different stores: empty or remove one of them", formatted[0].dir, v.dir)
-		}
-		d.seed = v.format.seed
+	if err := checkSameStore(formatted); err != nil {
+		return err
+	}
+	if d.seed, d.seedFromDisk = rand.Uint64(), len(formatted) > 0; d.seedFromDisk {
+		d.seed = formatted[0].format.seed
 	}
 	d.hasher = NewHasher(d.seed)
 	for _, v := range unformatted {
@@ -62,6 +65,15 @@ func (d *Disk) openVolumes(configs []DiskConfig, log *slog.Logger) error {
 		}
 	}
 	return d.recover()
+}
+
+func checkSameStore(formatted []*volume) error {
+	for _, v := range formatted {
+		if v.format.seed != formatted[0].format.seed {
+			return fmt.Errorf("disk: %s and %s belong to different stores: empty or remove one of them", formatted[0].dir, v.dir)
+		}
+	}
+	return nil
 }
 
 // markUnavailable marks the directory as unavailable if err is a device error. It returns any other

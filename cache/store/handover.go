@@ -4,9 +4,9 @@ package store
 
 import (
 	"context"
-	"fmt"
-
-	"golang.org/x/sys/unix"
+	"errors"
+	"io"
+	"path/filepath"
 
 	"edgecdn/internal/unit"
 )
@@ -14,31 +14,57 @@ import (
 // handoverMemoryBytesMin leaves an old process enough memory for the slices of its last downloads.
 const handoverMemoryBytesMin = 64 * unit.MiB
 
-// Preflight returns an error if Open would reject the directories. Another process may be using them.
-func Preflight(cfg Config) error {
+// Reserved holds the locks that Reserve has taken, until OpenWith takes them over.
+type Reserved struct{ locks map[string]io.Closer } // by directory
+
+// Reserve creates and locks the directories, and returns an error for one that OpenWith must not use.
+// inherited lists those that the old process of a restart will unlock.
+func Reserve(cfg Config, inherited []string) (_ *Reserved, err error) {
 	var fsys osFS
-	var first string
-	var seed uint64
-	for _, c := range cfg.WithDefaults().Disk {
-		err := fsys.mkdir(c.Path)
-		if err == nil {
-			err = unix.Access(c.Path, unix.R_OK|unix.W_OK|unix.X_OK)
-		}
-		var f formatFile
-		var hasFormat bool
-		if err == nil {
-			f, hasFormat, err = readFormat(fsys, c.Path)
-		}
-		switch {
-		case err != nil && !isDeviceError(err):
-			return fmt.Errorf("store.disk: %s: %w", c.Path, err)
-		case hasFormat && first == "":
-			first, seed = c.Path, f.seed
-		case hasFormat && f.seed != seed:
-			return fmt.Errorf("store.disk: %s and %s belong to different stores: empty one of them", first, c.Path)
+	expected := map[fileID]bool{}
+	for _, dir := range inherited {
+		if id, err := fsys.identify(dir); err == nil {
+			expected[id] = true
 		}
 	}
-	return nil
+	r := &Reserved{map[string]io.Closer{}}
+	var formatted []*volume
+	for _, c := range cfg.WithDefaults().Disk {
+		v := &volume{dir: filepath.Clean(c.Path), tuning: defaultTuning}
+		hasFormat, err := v.openDirectory()
+		r.locks[v.dir] = v.lock
+		if id, _ := fsys.identify(v.dir); errors.Is(err, errInUse) && expected[id] {
+			delete(expected, id) // it cannot be locked again under a second name
+			v.format, hasFormat, err = readFormat(fsys, v.dir)
+		}
+		if hasFormat {
+			formatted = append(formatted, v)
+			err = checkSameStore(formatted)
+		}
+		if err != nil && !isDeviceError(err) {
+			r.Close()
+			return nil, err
+		}
+	}
+	return r, nil
+}
+
+// take returns the lock of a directory, or nil.
+func (r *Reserved) take(dir string) io.Closer {
+	if r == nil {
+		return nil
+	}
+	defer delete(r.locks, dir)
+	return r.locks[dir]
+}
+
+// Close releases the locks that OpenWith has not taken over.
+func (r *Reserved) Close() {
+	for dir := range r.locks {
+		if lock := r.take(dir); lock != nil {
+			_ = lock.Close() // nothing depends on its text
+		}
+	}
 }
 
 // PrepareHandOver writes the lists of survivors for a process that is about to call Preload. Until ctx

@@ -25,6 +25,8 @@ type Preloaded struct{ volumes sync.Map } // path -> *volume
 // Startup holds the optional parameters of OpenWith.
 type Startup struct {
 	Preloaded *Preloaded
+	// Reserved, if set, makes a directory that cannot be opened unavailable instead of an error.
+	Reserved *Reserved
 	// Progress is called often while the start makes progress, from several goroutines.
 	Progress func()
 }

@@ -403,9 +403,11 @@ func TestDamagedFormatBesideAnotherDirectory(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			if err := Preflight(Config{Disk: configsOf(64<<20, dirs...)}); err != nil {
-				t.Error(err)
+			reserved, err := Reserve(Config{Disk: configsOf(64<<20, dirs...)}, nil)
+			if err != nil {
+				t.Fatal(err)
 			}
+			reserved.Close()
 			s := startTiered(t, osFS{}, 2, 0, dirs...).Stats().Disk.Directories
 			if s[0].State != tc.state || s[0].Objects != 0 || s[1].Objects != kept {
 				t.Errorf("%+v", s)

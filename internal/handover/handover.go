@@ -4,7 +4,7 @@
 //
 //	old process                   new process
 //	Start             <- pid      Inherit
-//	                  keys ->
+//	                  keys ->     with the cache directories
 //	                  <- prepare  RequestPreparation, if the keys came with that offer
 //	                  done ->
 //	                  <- progress ReportProgress, any number of times
@@ -50,13 +50,14 @@ type Identity struct {
 
 type message struct {
 	Identity
-	PID      int          `json:"pid,omitzero"`
-	Keys     []listen.Key `json:"keys,omitzero"`
-	State    State        `json:"state,omitzero"`
-	Error    string       `json:"error,omitzero"`
-	Recall   bool         `json:"recall,omitzero"`
-	Prepare  bool         `json:"prepare,omitzero"`
-	Progress bool         `json:"progress,omitzero"`
+	PID         int          `json:"pid,omitzero"`
+	Keys        []listen.Key `json:"keys,omitzero"`
+	Directories []string     `json:"directories,omitzero"`
+	State       State        `json:"state,omitzero"`
+	Error       string       `json:"error,omitzero"`
+	Recall      bool         `json:"recall,omitzero"`
+	Prepare     bool         `json:"prepare,omitzero"`
+	Progress    bool         `json:"progress,omitzero"`
 }
 
 var errExited = errors.New("it exited unexpectedly: see the node's log")

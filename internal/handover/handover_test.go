@@ -89,7 +89,7 @@ func TestHandover(t *testing.T) {
 	mailbox := must(OpenMailbox(&sockets))
 	defer mailbox.Close()
 	prepared := 0
-	next := must(Start(t.Context(), Program(), &sockets, func() { prepared++ }))
+	next := must(Start(t.Context(), Program(), &sockets, nil, func() { prepared++ }))
 	defer next.Abort()
 	if prepared != 1 {
 		t.Errorf("prepared %d times, want once", prepared)
@@ -118,7 +118,7 @@ func TestFailures(t *testing.T) {
 		{"/no/such/program", "", "no such file"},
 	} {
 		t.Setenv(behaviourVariable, c.behaviour)
-		next, err := Start(t.Context(), c.program, new(listen.Sockets), func() {})
+		next, err := Start(t.Context(), c.program, new(listen.Sockets), nil, func() {})
 		if err == nil {
 			err = next.Release(t.Context(), State{})
 			next.Abort()

@@ -14,6 +14,9 @@ import (
 
 // Predecessor is the process that this one replaces. It is nil after an ordinary start.
 type Predecessor struct {
+	// Directories lists its cache directories, after Receive. It is nil for a release that does not name them.
+	Directories []string
+
 	channel          channel
 	earlierProcesses []*os.File // a channel to each earlier process, oldest first, connected until it exits
 	canPrepare       bool
@@ -45,7 +48,7 @@ func (p *Predecessor) Receive(ctx context.Context, sockets *listen.Sockets) erro
 	if err != nil {
 		return fmt.Errorf("wait for the old process: %w", err)
 	}
-	p.canPrepare = m.Prepare
+	p.canPrepare, p.Directories = m.Prepare, m.Directories
 	sockets.Inherit(m.Keys, channelFD+1)
 	key := listen.Key{Owner: "predecessor"}
 	p.earlierProcesses = append(sockets.TakeConnected(key), p.channel.socket)

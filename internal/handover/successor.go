@@ -45,8 +45,9 @@ func Program() string {
 }
 
 // Start runs a program with this process's arguments and sockets, and waits until it is ready.
-// It calls prepare if the new process requests that. After an error the new process has been killed.
-func Start(ctx context.Context, program string, sockets *listen.Sockets, prepare func()) (*Successor, error) {
+// directories are the cache directories of this process. Start calls prepare if the new process requests
+// that. After an error the new process has been killed.
+func Start(ctx context.Context, program string, sockets *listen.Sockets, directories []string, prepare func()) (*Successor, error) {
 	ours, theirs, err := listen.Pair(syscall.SOCK_STREAM)
 	if err != nil {
 		return nil, err
@@ -54,7 +55,7 @@ func Start(ctx context.Context, program string, sockets *listen.Sockets, prepare
 	s := &Successor{channel: newChannel(ours)}
 	keys, err := launch(ctx, program, theirs, sockets)
 	if err == nil {
-		err = s.awaitReady(ctx, keys, prepare)
+		err = s.awaitReady(ctx, message{Keys: keys, Directories: append([]string{}, directories...), Prepare: true}, prepare)
 	}
 	if err != nil {
 		s.Abort()
@@ -92,7 +93,7 @@ func command(ctx context.Context, program, role string) *exec.Cmd {
 	return cmd
 }
 
-func (s *Successor) awaitReady(ctx context.Context, keys []listen.Key, prepare func()) error {
+func (s *Successor) awaitReady(ctx context.Context, offer message, prepare func()) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	silence := time.AfterFunc(readyTimeout, func() { cancel(errNotReady) })
@@ -104,7 +105,7 @@ func (s *Successor) awaitReady(ctx context.Context, keys []listen.Key, prepare f
 	if s.Process, err = os.FindProcess(launched.PID); err != nil {
 		return err
 	}
-	m, err := s.channel.call(ctx, message{Keys: keys, Prepare: true})
+	m, err := s.channel.call(ctx, offer)
 	for ; err == nil && (m.Prepare || m.Progress); m, err = s.channel.receive(ctx) {
 		if m.Prepare {
 			silence.Stop()

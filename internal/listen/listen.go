@@ -37,6 +37,14 @@ func Overlap(a, b string) bool {
 	return x.Port() != 0 && x.Port() == y.Port() && (x.Addr() == y.Addr() || x.Addr().IsUnspecified() || y.Addr().IsUnspecified())
 }
 
+// OverlapHint returns text for the end of a message about two overlapping addresses, or "" if the overlap is obvious.
+func OverlapHint(a, b string) string {
+	if a == b || !Parse(a).Addr().IsUnspecified() && !Parse(b).Addr().IsUnspecified() {
+		return ""
+	}
+	return "; 0.0.0.0 and [::] each include all IPv4 and IPv6 addresses"
+}
+
 // Parse returns the canonical form of a listen address, or the zero value if it is not host:port.
 func Parse(address string) netip.AddrPort {
 	host, port, _ := net.SplitHostPort(address)

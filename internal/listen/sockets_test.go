@@ -101,7 +101,7 @@ func TestCloseUnusedRemovesUnixSockets(t *testing.T) {
 	}
 }
 
-func TestCheck(t *testing.T) {
+func TestListenExplainsAnAddressOfThePredecessor(t *testing.T) {
 	ours, theirs := must(bindTCP()), must(bindTCP())
 	defer ours.Close()
 	defer theirs.Close()
@@ -110,11 +110,15 @@ func TestCheck(t *testing.T) {
 	next := inherit(t, old)
 	for key, want := range map[Key]string{
 		TCP("server", ours.Addr().String()):   "",
-		UDP("server", "127.0.0.1:0"):          "",
+		TCP("server", "127.0.0.1:0"):          "",
 		TCP("admin", ours.Addr().String()):    "for server: stop and start",
-		TCP("server", theirs.Addr().String()): "another program",
+		TCP("server", theirs.Addr().String()): "already in use",
 	} {
-		if err := next.Check(key); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		ln, err := next.Listen(key, func() (net.Listener, error) { return net.Listen("tcp", key.Address) })
+		if err == nil {
+			defer ln.Close()
+		}
+		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%v: got %v, want %q", key, err, want)
 		}
 	}

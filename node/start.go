@@ -1,0 +1,152 @@
+package node
+
+// start.go creates and connects the components. A start and a restart run the same steps, in different orders:
+//
+//	start:   bindAdmin, prepare, openCache, bind, connect
+//	restart: prepare, bind, bindAdmin, the handover, openCache, connect
+//
+// Whatever a configuration can make fail belongs in prepare or bind. They keep what they load, lock and bind,
+// and must not disturb a process that is still serving. openCache and connect need the data directory
+// to themselves. If they fail in a restart, the node stops.
+
+import (
+	"crypto/tls"
+	"errors"
+	"net/http"
+	"path/filepath"
+
+	"edgecdn/access"
+	"edgecdn/cache"
+	"edgecdn/cache/store"
+	"edgecdn/cluster"
+	"edgecdn/config"
+	"edgecdn/dictionary"
+	"edgecdn/internal/machine"
+	"edgecdn/message"
+	"edgecdn/origin"
+	"edgecdn/proxy"
+	"edgecdn/purge"
+	"edgecdn/route"
+	"edgecdn/server"
+	"edgecdn/server/gate"
+	"edgecdn/stream"
+)
+
+// start starts a node that has no predecessor. While the cache loads, the admin API responds, and clients are
+// refused rather than kept waiting.
+func (n *node) start(cfg *config.Config) error {
+	if err := n.bindAdmin(cfg); err != nil {
+		return err
+	}
+	n.admin.TakeOver()
+	n.tasks.admin.start(n.admin.Run)
+	return runSteps(cfg, n.prepare, n.openCache, n.bind, n.connect)
+}
+
+func runSteps(cfg *config.Config, steps ...func(*config.Config) error) error {
+	for _, step := range steps {
+		if err := step(cfg); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// prepare creates the routes and origins, and locks the cache directories.
+func (n *node) prepare(cfg *config.Config) error {
+	if n.dnsOnly {
+		return nil
+	}
+	table, err := route.NewTable(cfg.Hosts)
+	if err != nil {
+		return err
+	}
+	table.SetLayouts(origin.Layouts(cfg.Origins))
+	table.SetRuleStats(&n.ruleStats)
+	n.routeTable.Store(table)
+	if n.origin, err = origin.New(cfg.Origins, n.log); err != nil {
+		return err
+	}
+	n.proxy = proxy.New(proxy.Config{
+		Name: cfg.Node, Origin: n.origin, Unframed: origin.IsCloseDelimited, Local: n.origin.Local, ReadOnly: n.origin.ReadOnly, TicketKeys: n.ticketKeys, Log: n.log,
+	})
+	n.access = access.New()
+	n.restarts.storeStartup.Reserved, err = store.Reserve(cfg.Store, n.inheritedCacheDirectories(cfg))
+	return err
+}
+
+// bind creates the components that have listeners, and opens those. Nothing is served yet.
+func (n *node) bind(cfg *config.Config) (err error) {
+	if n.dnsOnly {
+		return n.bindDNS(cfg)
+	}
+	if cfg.Cluster.Enabled() {
+		if n.cluster, err = cluster.Bind(n.clusterConfig(cfg), cluster.Hooks{Report: n.healthReport}, n.log); err != nil {
+			return err
+		}
+	}
+	n.newCerts(cfg)
+	n.streams = stream.New(func() *tls.Config { return n.server.StreamTLS() }, &n.restarts.sockets, n.log)
+	if n.server, err = server.New(cfg.Server, n.serverHooks(cfg), n.log); err != nil {
+		return err
+	}
+	return errors.Join(n.bindDNS(cfg), n.certs.Apply(certsConfig(cfg)), n.server.Bind(), n.streams.Bind(cfg.Streams))
+}
+
+// serverHooks connects the server to the other components. The cache and the measures may not exist yet.
+func (n *node) serverHooks(cfg *config.Config) server.Hooks {
+	return server.Hooks{
+		Hooks: gate.Hooks{
+			Match: n.matchRoute, AddressPurge: n.addressPurgeRoute, Access: n.access.Check, Credentials: n.access, Secrets: n.hostSecrets,
+			Measures:   func(r *message.Request) access.Verdict { return n.measures.Apply(r) },
+			Lookup:     func(r *message.Request) (cache.Hit, bool) { return n.cache.Lookup(r) },
+			Subrequest: n.proxy.Subrequest, Handler: http.HandlerFunc(n.handleRequest), AllowsBareRequest: allowsBareRequest,
+			Node: cfg.Node, Country: n.clientCountry, LogCountry: n.countryForLog, Observe: n.recordRequest,
+		},
+		ClientCA: func(name string) string { return n.routeTable.Load().ClientCA(name) },
+		Draining: func() { n.state.setPhase(phaseDraining); n.announcePhase() },
+		Sockets:  &n.restarts.sockets,
+		ACME:     n.certs,
+		Streams:  n.streams,
+	}
+}
+
+// openCache loads the purge log and the store.
+func (n *node) openCache(cfg *config.Config) (err error) {
+	if n.dnsOnly {
+		return nil
+	}
+	if n.purges, err = purge.Open(purge.Config{Dir: filepath.Join(cfg.Data, "purge"), Node: cfg.Node}, n.log); err != nil {
+		return err
+	}
+	storeConfig := fitMemoryTierToCgroup(cfg.Store, machine.FindGroup().Limit, n.log)
+	n.memory.configuredStore = storeConfig
+	storeConfig.Prepare = cache.Preparer(server.Encoders())
+	startup := n.restarts.storeStartup
+	startup.Progress = throttleProgress(extendStartTimeout)
+	if n.store, err = store.OpenWith(storeConfig, startup, n.log); err != nil {
+		return err
+	}
+	n.dictionary = dictionary.New(n.retainedSiteVersions, n.matchRoute)
+	n.cache = cache.New(cache.Config{Store: n.store, Proxy: n.proxy, Match: n.matchRoute, Dictionaries: n.dictionary, Log: n.log})
+	return n.replayPurges(cfg)
+}
+
+// connect loads the rest of the data directory, and begins to use the sockets.
+func (n *node) connect(cfg *config.Config) error {
+	if n.dnsOnly {
+		n.openTXTRecords()
+		return nil
+	}
+	n.openReplicator(cfg)
+	if err := n.openSites(cfg); err != nil {
+		return err
+	}
+	n.certs.Load()
+	n.openView()
+	n.openHistory(cfg)
+	n.openPreloader(cfg)
+	n.openOperations(cfg)
+	n.openTXTRecords()
+	return errors.Join(n.server.Listen(), n.applyStreams(cfg))
+}
