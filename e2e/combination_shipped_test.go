@@ -58,7 +58,7 @@ func (s *comboSite) useConfig(text string) {
 		Hosts   []map[string]any
 	}
 	noError(s.round.t, yaml.Unmarshal([]byte(text), &file))
-	names := map[any]any{}
+	names := map[any]any{"published": "published"}
 	for name, origin := range file.Origins {
 		if names[name] = s.host["origin"]; origin["directory"] != nil && name != "welcome" {
 			origin["directory"] = s.round.t.TempDir()
