@@ -120,7 +120,8 @@ func TestStampsOfAClockThatWasAheadBlockNothing(t *testing.T) {
 
 func TestSlowOriginIsAskedOnce(t *testing.T) {
 	for name, origin := range map[string]originFunc{
-		"header": scriptedResponse([]byte("200\nCache-Control: max-age=600\nX-Delay: 28s\n\nslow")),
+		"header":                    scriptedResponse([]byte("200\nCache-Control: max-age=600\nX-Delay: 28s\n\nslow")),
+		"header with a shorter TTL": scriptedResponse([]byte("200\nCache-Control: max-age=2\nETag: \"1\"\nX-Delay: 29500ms\n\nslow")),
 		"body": func(r *http.Request) (*http.Response, error) {
 			return originResponse(200, pausedBody(strings.NewReader("slow"), 28*time.Second), 4, "Cache-Control", "max-age=600")(r)
 		},
@@ -142,6 +143,31 @@ func TestSlowOriginIsAskedOnce(t *testing.T) {
 			b.wantOriginRequests(1)
 		})
 	}
+}
+
+func TestSlowOriginConfirmsSlicesOnce(t *testing.T) {
+	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
+		b, o := newRangeFixture(t, 2*sliceBytes, disk)
+		o.cacheControl = "max-age=2"
+		b.getRange("bytes=0-0")
+		time.Sleep(3 * time.Second)
+		b.setOrigin(func(r *http.Request) (*http.Response, error) {
+			time.Sleep(10 * time.Second)
+			return o.respond(r)
+		})
+		var clients sync.WaitGroup
+		for range 5 {
+			clients.Go(func() {
+				w := b.do(t.Context(), b.request("GET", "/video", message.Field{"range", "bytes=0-9"}))
+				if w.body.Len() != 10 {
+					t.Errorf("got %d bytes, want 10", w.body.Len())
+				}
+			})
+			time.Sleep(time.Second)
+		}
+		clients.Wait()
+		b.wantOriginRequests(2)
+	})
 }
 
 // A slow client of the old version reaches a missing slice after the new version has been stored.
