@@ -262,8 +262,6 @@ func (s *Server) failPurge(w http.ResponseWriter, r *http.Request, p *purgeBody,
 		detail := "too many purges are waiting to be logged or swept: try again in a few seconds"
 		if full, ok := errors.AsType[*purge.FullError](err); ok {
 			detail = full.Error()
-		} else if slow, ok := errors.AsType[*purge.SlowPeerError](err); ok {
-			detail = slow.Error()
 		}
 		s.refusePurge(w, r, p.describe(), http.StatusServiceUnavailable, detail, nil)
 	case errors.Is(err, purge.ErrNotDurable), errors.Is(err, purge.ErrUnconfirmed), errors.Is(err, purge.ErrClosed):

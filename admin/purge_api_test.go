@@ -315,7 +315,6 @@ func TestPurgeErrors(t *testing.T) {
 		{fmt.Errorf("%w: it is too large", purge.ErrInvalid), 422, `"detail": "it is too large"`},
 		{fmt.Errorf("log: %w", purge.ErrFull), 503, "waiting to be logged or swept"},
 		{&purge.FullError{Node: "b", SweepPercent: 40}, 503, "node b has too many purges waiting for its sweep, which is 40% done"},
-		{&purge.SlowPeerError{Node: "b"}, 503, "node b is still fetching earlier large purges"},
 		{fmt.Errorf("disk: %w", purge.ErrNotDurable), 503, "could not be written"},
 		{errFake, 500, "see the node's log"},
 	} {

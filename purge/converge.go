@@ -22,8 +22,9 @@ func (s *Replicator) Purge(ctx context.Context, r Request) (Receipt, error) {
 			return Receipt{}, err
 		}
 	}
-	receipt, err := s.purgeAtPeersPace(ctx, r)
+	receipt, err := s.log.Purge(ctx, r)
 	if err == nil {
+		s.awaitTransfer(ctx, &r, receipt.Entry.EntryID)
 		s.addPeerStates(&receipt)
 	}
 	return receipt, err

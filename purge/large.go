@@ -1,96 +1,107 @@
 package purge
 
-// large.go paces large purges. Peers fetch them in parts, which takes longer than accepting them, so a long
-// list or several clients would leave the peers behind until they are fenced.
+// large.go transfers purges that do not fit in one message. The receiver requests each part, several at a
+// time, and is not fenced while they arrive. The sender delays its response until its peers have the purge,
+// so that a client with a long list cannot outrun them.
 
 import (
 	"context"
-	"fmt"
+	"slices"
 	"time"
 )
 
-// Up to turnWaitersMax large purges wait for the ones before them, for up to turnTimeout. That leaves about
-// half of the admin API's concurrent purge requests to small purges.
-const turnWaitersMax, turnTimeout = 8, 20 * time.Second
+const (
+	// partialEntriesMax is how many large entries are assembled at once. Others are requested again later.
+	partialEntriesMax = 8
+	// requestedBytesMax is shared by those entries. It is a quarter of what a peer queues for this node.
+	requestedBytesMax = partialEntriesMax * partBytes
+	// partialEntryTimeout is how long a partial entry is kept without progress.
+	partialEntryTimeout = 5 * time.Second
+	// transferLagMax is how far behind a node may be while the entries that it requests keep arriving.
+	transferLagMax = time.Minute
+	// transferWaitMax limits how long the response to a large purge is delayed.
+	transferWaitMax = 10 * time.Second
+)
 
-// SlowPeerError is an ErrBusy that names the node.
-type SlowPeerError struct{ Node string }
-
-func (e *SlowPeerError) Error() string {
-	return fmt.Sprintf("node %s is still fetching earlier large purges: try again, with fewer at once", e.Node)
+// partialEntry is a large entry that is being received in parts. Peers' copies differ only in their first
+// bytes, so the parts may come from any of them.
+type partialEntry struct {
+	entryLength   uint64
+	data          []byte
+	requestedUpTo uint64 // the offset of the next part to request
+	updatedAt     time.Time
 }
 
-// Unwrap returns ErrBusy.
-func (e *SlowPeerError) Unwrap() error { return ErrBusy }
+func (m *machine) receivePart(from string, msg *message) {
+	t := m.logs[msg.id.Log]
+	if t == nil || msg.id.Number != t.number+1 || m.isAppliedOrInFlight(msg.id) {
+		return
+	}
+	p, begun := m.partialEntries[msg.id]
+	if msg.offset != uint64(len(p.data)) || begun && p.entryLength != msg.entryLength {
+		return
+	}
+	if !begun && len(m.partialEntries) >= partialEntriesMax {
+		m.stats.Overflowed.Add(1)
+		return
+	}
+	p.entryLength, p.data, p.updatedAt = msg.entryLength, append(p.data, msg.part...), m.now
+	t.requestedAt, t.requestedFrom, m.lastTransferAt = m.now, from, m.now
+	if received := uint64(len(p.data)); received < p.entryLength {
+		m.partialEntries[msg.id] = p
+		end := min(p.entryLength, received+requestedBytesMax/uint64(len(m.partialEntries)))
+		for p.requestedUpTo = max(p.requestedUpTo, received); p.requestedUpTo < end; p.requestedUpTo += partBytes {
+			m.send(from, encodeRequest(EntryID{msg.id.Log, t.number}, p.requestedUpTo))
+		}
+		m.partialEntries[msg.id] = p
+		return
+	}
+	delete(m.partialEntries, msg.id)
+	if e, err := decodeEntry(p.data); err == nil && e.Source == msg.id {
+		m.receiveEntries(from, []Entry{e}, [][]byte{p.data})
+	} else {
+		m.stats.Damaged.Add(1)
+	}
+}
 
-// purgeAtPeersPace is like Log.Purge, but accepts one large purge at a time, and returns when the reachable
-// peers have it or would be fenced anyway.
-func (s *Replicator) purgeAtPeersPace(ctx context.Context, r Request) (Receipt, error) {
+// resumeOffset returns the offset at which to request an entry. Later parts are then requested again.
+func (m *machine) resumeOffset(id EntryID) uint64 {
+	p, begun := m.partialEntries[id]
+	if begun {
+		p.requestedUpTo = 0
+		m.partialEntries[id] = p
+	}
+	return uint64(len(p.data))
+}
+
+// isTransferring reports whether only the network delays a log's missing entries. Data for any log counts,
+// because logs share links and partialEntriesMax.
+func (m *machine) isTransferring(t *logState) bool {
+	return !t.applyFailed && m.now.Sub(m.lastTransferAt) < m.cfg.fenceAfter && m.now.Sub(t.missingSince) < transferLagMax
+}
+
+// awaitTransfer waits until every reachable, unfenced peer has an entry, if its request was large.
+func (s *Replicator) awaitTransfer(ctx context.Context, r *Request, id EntryID) {
 	size := 0
 	for i := range r.Targets {
 		size += len(r.Targets[i].Host) + len(r.Targets[i].Name)
 	}
-	if size < partBytes || s.mesh == nil {
-		return s.log.Purge(ctx, r)
+	if size < partBytes || id == (EntryID{}) { // the receipt of a trimmed purge that is repeated names no entry
+		return
 	}
-	if err := s.acquireTurn(ctx); err != nil {
-		return Receipt{}, err
-	}
-	defer func() { <-s.turn }()
-	receipt, err := s.log.Purge(ctx, r)
-	if err == nil {
-		s.awaitTransfer(receipt.Entry.EntryID)
-	}
-	return receipt, err
-}
-
-func (s *Replicator) acquireTurn(ctx context.Context) error {
-	defer s.turnWaiters.Add(-1)
-	if s.turnWaiters.Add(1) <= turnWaitersMax {
-		select {
-		case s.turn <- struct{}{}:
-			return nil
-		case <-ctx.Done():
-		case <-time.After(turnTimeout):
-		}
-	}
-	s.stats.Busy.Add(1)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if node := s.pendingPeer(s.inTransfer); node != "" {
-		return &SlowPeerError{node}
-	}
-	return ErrBusy
-}
-
-// awaitTransfer takes no context, because the transfer goes on if the client leaves.
-func (s *Replicator) awaitTransfer(id EntryID) {
-	timeout := time.After(defaultReplicationConfig.fenceAfter)
-	for {
+	ctx, cancel := context.WithTimeout(ctx, transferWaitMax)
+	defer cancel()
+	lacksEntry := func(n nodeState) bool { return n.state == Pending && !s.machine.peers[n.name].fenced }
+	for ctx.Err() == nil {
 		s.mu.Lock()
-		s.inTransfer = id
-		changed, node := s.changed, s.pendingPeer(id)
+		changed, waiting := s.changed, slices.ContainsFunc(s.machine.peerStates(id, time.Now()), lacksEntry)
 		s.mu.Unlock()
-		if node == "" {
+		if !waiting {
 			return
 		}
 		select {
 		case <-changed:
-		case <-timeout:
-			return
+		case <-ctx.Done():
 		}
 	}
-}
-
-// pendingPeer returns the name of a reachable peer that lacks a recent entry, or "". The caller holds s.mu.
-func (s *Replicator) pendingPeer(id EntryID) string {
-	if id == (EntryID{}) { // as in the receipt of a trimmed purge that is repeated
-		return ""
-	}
-	for _, n := range s.machine.peerStates(id, time.Now()) {
-		if n.state == Pending {
-			return n.name
-		}
-	}
-	return ""
 }

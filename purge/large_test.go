@@ -1,33 +1,46 @@
 package purge
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 )
 
-// Peers fetch a large purge in parts, a round trip for each. A long list must not leave them behind.
+// startDistantNodes starts nodes whose round trips take 300 ms.
+func startDistantNodes(t *testing.T, count int) (*fakeCluster, []*replicatorNode) {
+	h := &fakeCluster{nodes: map[string]*fakeMesh{}, isolated: map[string]bool{}, delay: 150 * time.Millisecond}
+	var nodes []*replicatorNode
+	for i := range count {
+		nodes = append(nodes, startReplicator(t, h, fmt.Sprint("n", i), newMemFS(uint64(i))))
+		t.Cleanup(nodes[i].stop)
+	}
+	time.Sleep(2 * time.Second)
+	return h, nodes
+}
+
+func wantPurgesWithoutFences(t *testing.T, nodes []*replicatorNode, want int) {
+	t.Helper()
+	for _, n := range nodes {
+		if fences, purges := n.Stats().Fences.Load(), n.Stats().Purges.Load(); fences != 0 || purges != uint64(want) {
+			t.Errorf("%s was fenced %d times and has %d purges, want 0 and %d", n.mesh.name, fences, purges, want)
+		}
+	}
+}
+
+// No list is refused, and none fences a distant node, however many clients and nodes send them.
 func TestLargePurgesFenceNobody(t *testing.T) {
-	for _, c := range []struct{ senders, clients int }{{1, 1}, {3, 1}, {1, 6}, {3, 4}} {
+	for _, c := range []struct{ nodes, senders, clients, batches int }{{3, 1, 1, 6}, {3, 3, 4, 2}, {2, 1, 20, 1}, {partialEntriesMax + 2, partialEntriesMax + 2, 1, 1}} {
 		synctest.Test(t, func(t *testing.T) {
-			h := &fakeCluster{nodes: map[string]*fakeMesh{}, isolated: map[string]bool{}, delay: 50 * time.Millisecond}
-			var nodes []*replicatorNode
-			for i := range 3 {
-				nodes = append(nodes, startReplicator(t, h, fmt.Sprint("n", i), newMemFS(uint64(i))))
-				defer nodes[i].stop()
-			}
-			time.Sleep(2 * time.Second)
-			const batches = 6
+			_, nodes := startDistantNodes(t, c.nodes)
 			var sending sync.WaitGroup
 			for _, n := range slices.Repeat(nodes[:c.senders], c.clients) {
 				sending.Go(func() {
-					for range batches {
+					for range c.batches {
 						if _, err := n.replicator.Purge(t.Context(), largeRequest()); err != nil {
 							t.Error(err)
 						}
@@ -35,12 +48,86 @@ func TestLargePurgesFenceNobody(t *testing.T) {
 				})
 			}
 			sending.Wait()
-			time.Sleep(3 * time.Second)
-			want := uint64(c.senders * c.clients * batches)
-			for _, n := range nodes {
-				if fences, purges := n.Stats().Fences.Load(), n.Stats().Purges.Load(); fences != 0 || purges != want {
-					t.Errorf("%+v: %s was fenced %d times and has %d purges, want 0 and %d", c, n.mesh.name, fences, purges, want)
+			time.Sleep(10 * time.Second)
+			wantPurgesWithoutFences(t, nodes, c.senders*c.clients*c.batches)
+		})
+	}
+}
+
+func TestLargestPurgeReachesADistantNode(t *testing.T) {
+	for _, c := range []struct {
+		name           string
+		bytesPerSecond int
+		lostPart       int // counted from 1
+		within         time.Duration
+		extraParts     int
+	}{
+		{name: "a fast link", within: 2500 * time.Millisecond},
+		{name: "4 Mbit/s", bytesPerSecond: 500_000, within: transferWaitMax},
+		{name: "a part is dropped", lostPart: 10, within: 4 * time.Second, extraParts: requestedBytesMax / partBytes},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			h, nodes := startDistantNodes(t, 2)
+			parts := 0
+			h.mu.Lock()
+			h.bytesPerSecond = c.bytesPerSecond
+			h.drops = func(msg []byte) bool {
+				if msg[1] == kindPart {
+					parts++
+					return parts == c.lostPart
 				}
+				return false
+			}
+			h.mu.Unlock()
+			var sending sync.WaitGroup
+			const smallPurges = 10 // they must not disturb the transfer
+			sending.Go(func() {
+				for i := range smallPurges {
+					time.Sleep(200 * time.Millisecond)
+					if _, err := nodes[0].purgeURL(urlOf(i)); err != nil {
+						t.Error(err)
+					}
+				}
+			})
+			began := time.Now()
+			r, err := nodes[0].replicator.Purge(t.Context(), requestOfSize(EntryBytesMax-10_000))
+			if took := time.Since(began); err != nil || !r.Converged || took > c.within {
+				t.Errorf("%s: %v, converged %v after %v; want convergence within %v", c.name, err, r.Converged, took, c.within)
+			}
+			sending.Wait()
+			time.Sleep(3 * time.Second)
+			wantPurgesWithoutFences(t, nodes, 1+smallPurges)
+			h.mu.Lock()
+			defer h.mu.Unlock()
+			if want := EntryBytesMax/partBytes + c.extraParts; parts > want {
+				t.Errorf("%s: %d parts were sent, want at most %d", c.name, parts, want)
+			}
+		})
+	}
+}
+
+// A transfer postpones the fence only while it leads somewhere.
+func TestFailingTransferFencesTheNode(t *testing.T) {
+	for name, fail := range map[string]func(*fakeCluster, *memFS){
+		"the parts stop": func(h *fakeCluster, _ *memFS) {
+			h.drops = func(msg []byte) bool { m, _ := decodeMessage(msg); return m.kind == kindPart && m.offset > 0 }
+		},
+		"the disk fails": func(_ *fakeCluster, disk *memFS) {
+			disk.fault = func(string, string) error { return syscall.EIO }
+		},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			h, nodes := startDistantNodes(t, 2)
+			disk := nodes[1].tuning.fs.(*memFS)
+			h.mu.Lock()
+			disk.mu.Lock()
+			fail(h, disk)
+			disk.mu.Unlock()
+			h.mu.Unlock()
+			began := time.Now()
+			_, err := nodes[0].replicator.Purge(t.Context(), largeRequest())
+			if fenced, _, _ := nodes[1].replicator.FenceState(); err != nil || !fenced || time.Since(began) > 4*time.Second {
+				t.Errorf("%s: %v, fenced %v after %v; want the fence and the response within 4s", name, err, fenced, time.Since(began))
 			}
 		})
 	}
@@ -63,75 +150,19 @@ func TestOnlyLargePurgesWaitForReachablePeers(t *testing.T) {
 				t.Errorf("%s: %v after %v, want success after %v", when, err, time.Since(began), want)
 			}
 		}
-		wantWait("a small purge", func() { h.delay = 5 * time.Second }, urlRequest(urlOf(0)), 0)
-		wantWait("a slow peer", func() {}, largeRequest(), 2*time.Second)
+		wantWait("a small purge", func() { h.delay = 15 * time.Second }, urlRequest(urlOf(0)), 0)
+		wantWait("a slow peer", func() {}, largeRequest(), transferWaitMax)
 		wantWait("an unreachable peer", func() { h.isolated["peer"] = true }, largeRequest(), 0)
 		time.Sleep(time.Minute) // for the messages on their way
 	})
 }
 
-func TestTooManyLargePurgesAreRefusedWithTheSlowPeersName(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		h := &fakeCluster{nodes: map[string]*fakeMesh{}, isolated: map[string]bool{}, delay: 100 * time.Millisecond}
-		sender, peer := startReplicator(t, h, "sender", newMemFS(1)), startReplicator(t, h, "distant", newMemFS(2))
-		defer sender.stop()
-		defer peer.stop()
-		time.Sleep(2 * time.Second)
-		const clients = 20
-		var sending sync.WaitGroup
-		for range clients {
-			sending.Go(func() {
-				if _, err := sender.replicator.Purge(t.Context(), largeRequest()); err != nil && (!errors.Is(err, ErrBusy) || !strings.Contains(err.Error(), "node distant")) {
-					t.Errorf("error %v, want ErrBusy with the peer's name", err)
-				}
-			})
-			synctest.Wait()
-		}
-		began := time.Now()
-		if _, err := sender.replicator.Purge(t.Context(), urlRequest(urlOf(0))); err != nil || time.Since(began) != 0 {
-			t.Errorf("a small purge: %v after %v, want success at once", err, time.Since(began))
-		}
-		sending.Wait()
-		time.Sleep(3 * time.Second)
-		refused, fences, purges := sender.Stats().Busy.Load(), peer.Stats().Fences.Load(), peer.Stats().Purges.Load()
-		if refused == 0 || fences != 0 || purges != clients+1-refused {
-			t.Errorf("%d refusals, %d fences and %d purges at the peer, want refusals, no fence and all other purges", refused, fences, purges)
-		}
-	})
-}
-
-func TestWaitingLargePurgesAreLimited(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		h := &fakeCluster{nodes: map[string]*fakeMesh{}, isolated: map[string]bool{}, delay: 50 * time.Millisecond}
-		sender, peer := startReplicator(t, h, "sender", newMemFS(1)), startReplicator(t, h, "peer", newMemFS(2))
-		defer sender.stop()
-		defer peer.stop()
-		time.Sleep(2 * time.Second)
-		ctx, leave := context.WithCancel(t.Context())
-		request := largeRequest()
-		var sending sync.WaitGroup
-		for range 1 + turnWaitersMax {
-			sending.Go(func() { _, _ = sender.replicator.Purge(ctx, request) })
-			synctest.Wait()
-		}
-		began := time.Now()
-		if _, err := sender.replicator.Purge(ctx, request); !errors.Is(err, ErrBusy) || time.Since(began) != 0 {
-			t.Errorf("%v after %v, want ErrBusy at once", err, time.Since(began))
-		}
-		leave()
-		synctest.Wait()
-		if len(sender.replicator.turn) == 0 {
-			t.Error("the turn is free after the client left, want it held until the peer has the purge")
-		}
-		sending.Wait()
-		time.Sleep(time.Minute) // for the messages on their way
-	})
-}
-
 // largeRequest takes five parts.
-func largeRequest() Request {
+func largeRequest() Request { return requestOfSize(600_000) }
+
+func requestOfSize(bytes int) Request {
 	var urls []string
-	for i := range 100 {
+	for i := range bytes / 6020 {
 		urls = append(urls, urlOf(i)+"/"+strings.Repeat("x", 6000))
 	}
 	return urlRequest(urls...)

@@ -16,20 +16,23 @@ import (
 // fakeCluster is an in-memory cluster. Like the real one, it delivers messages in order on separate
 // goroutines. It loses none unless a node is isolated.
 type fakeCluster struct {
-	mu           sync.Mutex
-	nodes        map[string]*fakeMesh
-	isolated     map[string]bool // nodes that can neither send nor receive
-	full         string          // name of a node that reports a full backlog
-	left         string          // name of a node that has left
-	firstRelease string          // name of a node that runs the first release
-	delay        time.Duration   // how long each message travels
+	mu             sync.Mutex
+	nodes          map[string]*fakeMesh
+	isolated       map[string]bool       // nodes that can neither send nor receive
+	full           string                // name of a node that reports a full backlog
+	left           string                // name of a node that has left
+	firstRelease   string                // name of a node that runs the first release
+	delay          time.Duration         // how long each message travels
+	bytesPerSecond int                   // at which a node receives; 0 for no limit
+	drops          func(msg []byte) bool // may be nil
 }
 
 type fakeMesh struct {
-	cluster *fakeCluster
-	name    string
-	inbox   chan meshMessage
-	fenced  bool
+	cluster   *fakeCluster
+	name      string
+	inbox     chan meshMessage
+	fenced    bool
+	busyUntil time.Time // when the messages on their way to it have been transmitted
 }
 
 type meshMessage struct {
@@ -60,8 +63,16 @@ func (n *fakeMesh) Send(to string, msg []byte) error {
 	if other == nil || n.cluster.isolated[to] || n.cluster.isolated[n.name] {
 		return errors.New("no stream")
 	}
+	if n.cluster.drops != nil && n.cluster.drops(msg) {
+		return errors.New("dropped")
+	}
+	var queued time.Duration
+	if rate := n.cluster.bytesPerSecond; rate > 0 {
+		queued = max(0, time.Until(other.busyUntil)) + time.Duration(len(msg))*time.Second/time.Duration(rate)
+		other.busyUntil = time.Now().Add(queued)
+	}
 	select {
-	case other.inbox <- meshMessage{n.name, msg, time.Now().Add(n.cluster.delay)}:
+	case other.inbox <- meshMessage{n.name, msg, time.Now().Add(queued + n.cluster.delay)}:
 		return nil
 	default:
 		return errors.New("full")
