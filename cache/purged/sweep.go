@@ -65,6 +65,7 @@ func (t *Table) Sweep(ctx context.Context, hurry func() bool) (pause time.Durati
 	t.stats.Sweeps.Add(1)
 	g.matchCounters.finishCounts(passed, order)
 	g.logBytes.Add(-logBytes)
+	g.heldLogBytes.Add(logBytes)
 	g.lastPassOrder.Store(order)
 	t.dropSweptPurges()
 	return pause, nil
@@ -129,7 +130,17 @@ func (t *Table) dropSweptPurges() {
 	g := &t.purges
 	if passed := g.lastPassOrder.Load(); passed > g.sweptOrder.Load() {
 		g.dropSwept(t.orderBeforeInFlight(passed))
+		if g.sweptOrder.Load() >= passed {
+			g.heldLogBytes.Store(0)
+		}
 	}
+}
+
+// NeedsSpace reports whether purges would soon be refused, because the table is full or the log half full.
+// Fetches in flight must then not keep purges in them.
+func (t *Table) NeedsSpace() bool {
+	full, _ := t.Backlog()
+	return full || t.purges.logBytes.Load()+t.purges.heldLogBytes.Load() >= logBytesMax
 }
 
 // Filter returns meta if no purge matches, nil after a hard purge, or a stale copy after a soft purge.
