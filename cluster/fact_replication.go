@@ -29,7 +29,8 @@ import (
 
 const (
 	factSkewMax          = 24 * time.Hour
-	tombstoneTTL         = 7 * 24 * time.Hour
+	lastingTombstonesMax = 512                // tombstones that never expire; the oldest are dropped
+	droppedTTL           = 7 * 24 * time.Hour // a node that is away longer sends a dropped entry back, and it is dropped again
 	factsSyncInterval    = time.Second
 	factsSyncIntervalMax = 30 * time.Second
 	factsMagic           = "edge facts 1\n"
@@ -92,18 +93,21 @@ func (f *Facts) Put(kind FactKind, key string, value []byte, expires time.Time) 
 	return f.announce(&Fact{Kind: kind, Key: key, Value: slices.Clone(value), Expires: expires})
 }
 
-// Delete deletes a fact on all nodes. The tombstone lasts no longer than the fact would have: after
-// that, nodes reject the fact as expired if a peer that missed the deletion sends it.
+// Delete deletes a fact on all nodes. The tombstone lasts as long as the fact would have, because a peer
+// that missed the deletion may send the fact until then. An operator's order is deleted even if this node
+// does not have it: a node that is away may.
 func (f *Facts) Delete(kind FactKind, key string) error {
 	old, ok := f.Get(kind, key)
-	if !ok {
+	if !ok && kind != KindOut && kind != KindGone {
 		return nil
 	}
-	until := time.Now().Add(tombstoneTTL)
-	if !old.Expires.IsZero() && old.Expires.Before(until) {
-		until = old.Expires
-	}
-	return f.write(&Fact{Kind: kind, Key: key, Expires: until, deleted: true})
+	return f.write(&Fact{Kind: kind, Key: key, Expires: old.Expires, deleted: true})
+}
+
+// drop replaces an entry with a tombstone that expires; if it were just removed, peers would send it back.
+// The tombstone keeps the entry's place in time, so it never overrides a later order. f.mu is held.
+func (f *Facts) drop(old *Fact, now time.Time) {
+	f.put(&Fact{Kind: old.Kind, Key: old.Key, Node: old.Node, Time: old.Time.Add(1), Expires: now.Add(droppedTTL), deleted: true})
 }
 
 func (f *Facts) write(fact *Fact) error {
@@ -319,16 +323,27 @@ func (f *Facts) callWatchers() {
 	}
 }
 
+// expire removes expired entries, and drops the oldest lasting tombstones over the limit.
 func (f *Facts) expire(now time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	var lasting []*Fact
 	for id, fact := range f.entries {
+		if fact.deleted && fact.Expires.IsZero() {
+			lasting = append(lasting, fact)
+		}
 		if !fact.Expires.IsZero() && now.After(fact.Expires) {
 			f.digest -= fact.hash()
 			f.encodedBytes -= fact.size()
 			delete(f.entries, id)
 			f.dirty = true
 			f.changedKinds[id.kind] = true
+		}
+	}
+	if excess := len(lasting) - lastingTombstonesMax; excess > 0 {
+		slices.SortFunc(lasting, (*Fact).compare)
+		for _, fact := range lasting[:excess] {
+			f.drop(fact, now)
 		}
 	}
 }

@@ -116,6 +116,8 @@ func (c *Cluster) pruneDeparted(now time.Time) {
 	c.mu.Unlock()
 	if len(orphans) > orphanFactsMax && !c.Searching() {
 		oldest := slices.MinFunc(orphans, func(a, b Fact) int { return a.Time.Compare(b.Time) })
-		_ = c.facts.Delete(oldest.Kind, oldest.Key) // Facts.run retries and logs a failed write
+		c.facts.mu.Lock()
+		defer c.facts.mu.Unlock()
+		c.facts.drop(&oldest, now)
 	}
 }
