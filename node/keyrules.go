@@ -10,6 +10,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io/fs"
 	"log/slog"
 	"os"
@@ -46,6 +47,20 @@ type keyRulesOnDisk struct {
 	Hosts   route.KeyRules `json:"hosts"`
 }
 
+// withChecksum appends a checksum to a JSON object, as a last field that earlier releases ignore.
+func withChecksum(object []byte) []byte {
+	fields := object[: len(object)-1 : len(object)-1]
+	return fmt.Appendf(fields, `%s%d}`, checksumField, crc32.ChecksumIEEE(fields))
+}
+
+const checksumField = `,"checksum":`
+
+// isDamaged reports whether text has a checksum that does not match.
+func isDamaged(text []byte) bool {
+	end := bytes.LastIndex(text, []byte(checksumField))
+	return end >= 0 && !bytes.Equal(text, withChecksum(text[:end+1]))
+}
+
 // openKeyRules reads the rules of the previous run. order must be higher than the order of every stored
 // object. If the previous rules are unknown, no stored object is served.
 func openKeyRules(data string, log *purge.Log, hosts []route.Host, order uint64) (*keyRules, error) {
@@ -57,7 +72,7 @@ func openKeyRules(data string, log *purge.Log, hosts []route.Host, order uint64)
 	if errors.Is(err, fs.ErrNotExist) && log.Boot() == 1 {
 		k.rules = route.KeyRulesOf(hosts)
 	}
-	if err != nil {
+	if err != nil || isDamaged(text) {
 		return k, nil
 	}
 	k.fileContents = text
@@ -68,7 +83,9 @@ func openKeyRules(data string, log *purge.Log, hosts []route.Host, order uint64)
 	case err == nil && saved.Log != k.purgeLogIncarnation: // the store has been emptied
 		k.rules = route.KeyRulesOf(hosts)
 	case err == nil:
-		k.rules = saved.Hosts
+		if _, err := saved.Hosts.Table(); err == nil { // a file without a checksum may be damaged too
+			k.rules = saved.Hosts
+		}
 	}
 	for _, h := range saved.Hosts {
 		k.previousHosts = append(k.previousHosts, h.Names)
@@ -153,7 +170,7 @@ func (k *keyRules) updateWith(hosts []route.Host, table *route.Table, order uint
 		text, err = json.Marshal(keyRulesOnDisk{keyRulesVersion, k.purgeLogIncarnation, rules})
 	}
 	if err == nil {
-		err = save(text)
+		err = save(withChecksum(text))
 	}
 	if err != nil {
 		return fmt.Errorf("cannot save the cache key rules, which later purges depend on: %w", err)

@@ -9,11 +9,14 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"reflect"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"edgecdn/config"
+	"edgecdn/route"
 )
 
 // keyRulesNode is an in-process node that tests can reload or restart with different cache key rules.
@@ -215,6 +218,39 @@ func TestLostKeyRulesInvalidateCache(t *testing.T) {
 	}
 	if err := (&node{logLevel: new(slog.LevelVar), log: slog.New(slog.DiscardHandler)}).serve(t.Context(), r.write(keyWithoutUTM), r.configFile, nil); err == nil {
 		t.Error("a newer version was read")
+	}
+}
+
+// No flipped bit prevents the start, or passes for other rules.
+func TestFlippedBitInKeyRules(t *testing.T) {
+	r := newKeyRulesNode(t)
+	r.start(keyWithoutUTM)
+	r.stop()
+	file, hosts := filepath.Join(r.dataDir, keyRulesFile), r.write(keyWithoutUTM).Hosts
+	intact, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	load := func(text []byte) route.KeyRules {
+		if err := os.WriteFile(file, text, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		k, err := openKeyRules(r.dataDir, r.n.purges, hosts, 1)
+		if err != nil {
+			t.Fatalf("%s: %v, want a start", text, err)
+		}
+		return k.rules
+	}
+	want := load(intact)
+	if want == nil {
+		t.Fatalf("%s was not accepted", intact)
+	}
+	for bit := range 8 * len(intact) {
+		text := slices.Clone(intact)
+		text[bit/8] ^= 1 << (bit % 8)
+		if got := load(text); got != nil && !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: rules %+v, want them unknown or unchanged", text, got)
+		}
 	}
 }
 
