@@ -46,7 +46,8 @@ func (m *machine) receivePart(from string, msg *message) {
 		return
 	}
 	p.entryLength, p.data, p.updatedAt = msg.entryLength, append(p.data, msg.part...), m.now
-	t.requestedAt, t.requestedFrom, m.lastTransferAt = m.now, from, m.now
+	t.requestedAt, t.requestedFrom = m.now, from
+	m.recordTransfer(0)
 	if received := uint64(len(p.data)); received < p.entryLength {
 		m.partialEntries[msg.id] = p
 		end := min(p.entryLength, received+requestedBytesMax/uint64(len(m.partialEntries)))
@@ -74,10 +75,18 @@ func (m *machine) resumeOffset(id EntryID) uint64 {
 	return uint64(len(p.data))
 }
 
-// isTransferring reports whether only the network delays a log's missing entries. Data for any log counts,
+// recordTransfer postpones the fence when requested data arrives. If that completes an entry, it adds a
+// second per MiB for applying it.
+func (m *machine) recordTransfer(entryBytes int) {
+	if end := m.now.Add(m.cfg.fenceAfter + time.Duration(entryBytes)*time.Second>>20); end.After(m.transferDeadline) {
+		m.transferDeadline = end
+	}
+}
+
+// isTransferring reports whether only their size delays a log's missing entries. Data for any log counts,
 // because logs share links and partialEntriesMax.
 func (m *machine) isTransferring(t *logState) bool {
-	return !t.applyFailed && m.now.Sub(m.lastTransferAt) < m.cfg.fenceAfter && m.now.Sub(t.missingSince) < transferLagMax
+	return !t.applyFailed && m.now.Before(m.transferDeadline) && m.now.Sub(t.missingSince) < transferLagMax
 }
 
 // awaitTransfer waits until every reachable, unfenced peer has an entry, if its request was large.

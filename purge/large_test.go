@@ -106,6 +106,23 @@ func TestLargestPurgeReachesADistantNode(t *testing.T) {
 	}
 }
 
+func TestApplyingTheLargestPurgeMayTakeSeconds(t *testing.T) {
+	for took, wantFences := range map[time.Duration]uint64{5 * time.Second: 0, 9 * time.Second: 1} {
+		synctest.Test(t, func(t *testing.T) {
+			_, nodes := startDistantNodes(t, 2)
+			nodes[1].applyLock <- struct{}{}
+			time.AfterFunc(took, func() { <-nodes[1].applyLock })
+			if _, err := nodes[0].replicator.Purge(t.Context(), requestOfSize(EntryBytesMax-10_000)); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(10 * time.Second)
+			if got := nodes[1].Stats().Fences.Load(); got != wantFences {
+				t.Errorf("%d fences if the purge is applied after %v, want %d", got, took, wantFences)
+			}
+		})
+	}
+}
+
 // A transfer postpones the fence only while it leads somewhere.
 func TestFailingTransferFencesTheNode(t *testing.T) {
 	for name, fail := range map[string]func(*fakeCluster, *memFS){
