@@ -15,6 +15,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -68,6 +69,18 @@ type testServer struct {
 type network struct {
 	router    simnet.PerfectRouter
 	hostCount byte
+	down      atomic.Bool // drops all packets
+}
+
+func (n *network) AddNode(addr net.Addr, receiver simnet.PacketReceiver) {
+	n.router.AddNode(addr, receiver)
+}
+
+func (n *network) SendPacket(p simnet.Packet) error {
+	if n.down.Load() {
+		return nil
+	}
+	return n.router.SendPacket(p)
 }
 
 // runInSynctest runs f in a synctest bubble with a simulated network.
@@ -80,7 +93,7 @@ func runInSynctest(t *testing.T, f func(t *testing.T, n *network)) {
 func (n *network) open(t testing.TB) (net.PacketConn, func()) {
 	t.Helper()
 	n.hostCount++
-	link := simnet.Simnet{Router: &n.router}
+	link := simnet.Simnet{Router: n}
 	c := link.NewEndpoint(&net.UDPAddr{IP: net.IPv4(192, 0, 2, n.hostCount), Port: 443}, simnet.NodeBiDiLinkSettings{Latency: time.Millisecond})
 	return c, func() {
 		_ = c.Close()
