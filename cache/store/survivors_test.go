@@ -507,3 +507,43 @@ func TestSoakMillionSurvivors(t *testing.T) {
 		}
 	}
 }
+
+func TestCrashBeforeASegmentHeaderIsNoDamage(t *testing.T) {
+	for name, tc := range map[string]struct {
+		content []byte
+		lost    int64
+	}{"empty": {nil, 0}, "cut off": {[]byte(segmentMagic), 0}, "blank": {make([]byte, 8192), 0}, "garbled": {slices.Repeat([]byte{1}, 8192), 1}} {
+		t.Run(name, func(t *testing.T) {
+			b := startTiered(t, osFS{}, 1, 0, t.TempDir())
+			fillDisk(t, b.disk, 0, 60, 10_000)
+			b.stop()
+			if err := os.WriteFile(filepath.Join(b.dir, segmentName(b.disk.volumes[0].lastID+1)), tc.content, 0o600); err != nil {
+				t.Fatal(err)
+			}
+			if s := startTiered(t, osFS{}, 2, 0, b.dir).Stats().Disk.Directories[0]; s.SegmentsLost != tc.lost || s.Objects != 60 {
+				t.Errorf("%d segments lost and %d objects, want %d and 60", s.SegmentsLost, s.Objects, tc.lost)
+			}
+		})
+	}
+}
+
+// The index stores only the low bits of a segment's ID.
+func TestSegmentIDsWrapInTheIndex(t *testing.T) {
+	const objects = 200
+	b := startTiered(t, osFS{}, 1, 0, t.TempDir())
+	v := b.disk.volumes[0]
+	v.mu.Lock()
+	v.lastID = idMask - 2
+	v.mu.Unlock()
+	fillDisk(t, b.disk, 0, objects, 10_000)
+	if newest := v.newestID(); newest <= idMask+1 {
+		t.Fatalf("the newest segment is %d, want one beyond %d", newest, idMask+1)
+	}
+	for boot := uint64(2); boot <= 3; boot++ {
+		for i := range objects {
+			wantTag(t, b.disk, keyOf(b.disk, i), uint64(i+1)<<32)
+		}
+		b.stop()
+		b = startTiered(t, osFS{}, boot, 0, b.dir)
+	}
+}
