@@ -214,11 +214,13 @@ type CertificateStatus struct {
 	Name, Key string
 	// NotBefore and NotAfter bound the validity period.
 	NotBefore, NotAfter time.Time
+	// IsDevelopment marks the development certificate, which the server replaces itself.
+	IsDevelopment bool
 }
 
 // ExpiresSoon reports whether the certificate is close enough to expiry to need replacing.
 func (c CertificateStatus) ExpiresSoon(now time.Time) bool {
-	return c.NotAfter.Sub(now) < min(expiryWarning, c.NotAfter.Sub(c.NotBefore)/expiryWarningDivisor)
+	return !c.IsDevelopment && c.NotAfter.Sub(now) < min(expiryWarning, c.NotAfter.Sub(c.NotBefore)/expiryWarningDivisor)
 }
 
 // Certificates returns the status of all certificates that may be served. If several have the same name
@@ -235,7 +237,9 @@ func (s *Server) Certificates() []CertificateStatus {
 		}
 	}
 	for _, p := range set.pairs {
-		all = append(all, certificateStatusOf(p.certificate))
+		status := certificateStatusOf(p.certificate)
+		status.IsDevelopment = set.isDevelopment
+		all = append(all, status)
 	}
 	return keepEarliestExpiry(all)
 }
@@ -254,7 +258,7 @@ func certificateStatusOf(c *tls.Certificate) CertificateStatus {
 	case *rsa.PublicKey:
 		key = "rsa"
 	}
-	return CertificateStatus{strings.ToLower(name), key, c.Leaf.NotBefore, c.Leaf.NotAfter}
+	return CertificateStatus{Name: strings.ToLower(name), Key: key, NotBefore: c.Leaf.NotBefore, NotAfter: c.Leaf.NotAfter}
 }
 
 // keepEarliestExpiry keeps, for each name and key type, only the certificate that expires first.

@@ -284,3 +284,15 @@ func TestUntouchedCertificateIsNotReadAgain(t *testing.T) {
 		t.Errorf("loaded %q after a replacement, want new", got)
 	}
 }
+
+func TestDevelopmentCertificateNeedsNoReplacing(t *testing.T) {
+	s := &Server{config: Config{Data: t.TempDir()}, log: slog.New(slog.DiscardHandler)}
+	live, err := s.loadLiveConfig(Config{HTTPS: []string{"127.0.0.1:0"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.liveConfig.Store(live)
+	if all := s.Certificates(); len(all) != 1 || all[0].ExpiresSoon(all[0].NotAfter.Add(-8*24*time.Hour)) {
+		t.Errorf("%+v, want one certificate that raises no warning before its renewal", all)
+	}
+}

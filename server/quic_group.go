@@ -52,7 +52,8 @@ func (s *Server) openQUICGroup(key listen.Key, first *net.UDPConn) []*net.UDPCon
 	count := min(runtime.GOMAXPROCS(0)/coresPerQUICSocket, quicSocketsMax)
 	// The kernel numbers sockets as they join. A draining process may hold sockets that this one has not
 	// inherited, so an existing group never grows.
-	if sharesPort(first) {
+	isInherited := sharesPort(first)
+	if isInherited {
 		inherited := 1 + s.sockets.InheritedCount(key)
 		if inherited < count {
 			s.log.Warn("HTTP/3 has too few sockets to keep all cores busy; stop and start the node to add more",
@@ -82,6 +83,9 @@ func (s *Server) openQUICGroup(key listen.Key, first *net.UDPConn) []*net.UDPCon
 		s.log.Warn("HTTP/3 uses one socket, which may not keep all cores busy", "address", first.LocalAddr().String(), "err", err)
 		for _, unused := range group[1:] {
 			_ = unused.Close() // nothing was written
+		}
+		if !isInherited { // a later process must not take it for a group that a stop and start would enlarge
+			_ = controlUDP(first, func(fd int) error { return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEPORT, 0) })
 		}
 		return group[:1]
 	}

@@ -105,10 +105,12 @@ func TestOneSocketServesIfTheGroupFails(t *testing.T) {
 	if err := controlUDP(first, func(fd int) error { return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_LOCK_FILTER, 1) }); err != nil {
 		t.Fatal(err)
 	}
-	var log strings.Builder
-	group := (&Server{log: slog.New(slog.NewTextHandler(&log, nil))}).openQUICGroup(listen.Key{}, first)
-	if len(group) != 1 || !strings.Contains(log.String(), "uses one socket") {
-		t.Fatalf("%d sockets and the log %q, want one and a warning", len(group), &log)
+	for _, when := range []string{"start", "restart"} {
+		var log strings.Builder
+		group := (&Server{log: slog.New(slog.NewTextHandler(&log, nil))}).openQUICGroup(listen.Key{}, first)
+		if len(group) != 1 || !strings.Contains(log.String(), "uses one socket") || strings.Contains(log.String(), "stop and start") {
+			t.Fatalf("%s: %d sockets and the log %q, want one and the kernel's error", when, len(group), &log)
+		}
 	}
 	for range 20 {
 		_, _ = listenOnUDP(t, "127.0.0.1:0").WriteTo([]byte("packet"), first.LocalAddr())
