@@ -2,7 +2,13 @@ package admin
 
 // handover.go hands the admin listener over to the new process during a restart.
 
-import "time"
+import (
+	"errors"
+	"time"
+)
+
+// ErrRestarted means that the old process of a restart could not have the new one perform a purge.
+var ErrRestarted = errors.New("the node has restarted, so send the purge again on a new connection")
 
 const (
 	socketOwner = "admin"

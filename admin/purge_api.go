@@ -264,6 +264,9 @@ func (s *Server) failPurge(w http.ResponseWriter, r *http.Request, p *purgeBody,
 			detail = full.Error()
 		}
 		s.refusePurge(w, r, p.describe(), http.StatusServiceUnavailable, detail, nil)
+	case errors.Is(err, ErrRestarted):
+		setRetryAfter(w, startingRetryAfter)
+		s.refusePurge(w, r, p.describe(), http.StatusServiceUnavailable, err.Error(), nil)
 	case errors.Is(err, purge.ErrNotDurable), errors.Is(err, purge.ErrUnconfirmed), errors.Is(err, purge.ErrClosed):
 		s.log.Error("admin: purge failed", "err", err)
 		s.refusePurge(w, r, p.describe(), http.StatusServiceUnavailable, "the purge could not be written to the log, so a restart may undo it; see the node's log", nil)

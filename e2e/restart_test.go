@@ -184,7 +184,7 @@ func TestRestartAppliesKeysAndKeepsState(t *testing.T) {
 	n.restart(t)                            // or restart.sock
 }
 
-// Publishes and invalidations take effect while the old and the new process overlap.
+// Publishes, purges and invalidations take effect while the old and the new process overlap.
 func TestRestartOverlap(t *testing.T) {
 	t.Parallel()
 	n, _ := startRestartable(t, restartConfigFor(countingOrigin(t), `hosts: [`, `hosts: [{names: [site.example], origin: published}, `))
@@ -197,9 +197,7 @@ func TestRestartOverlap(t *testing.T) {
 	post := beginRequest(t, n, "POST", "/a", "Content-Length: 2\r\n\r\n") // only its body is late
 	purge, late := beginRequest(t, n, "PURGE", "/b"), beginRequest(t, n, "GET", "/c")
 	n.restart(t)
-	if a := purge(); a.StatusCode != http.StatusServiceUnavailable || a.Header.Get("Retry-After") == "" {
-		t.Errorf("the old process cannot purge, but responded with %s: %s", a.Status, a.body)
-	}
+	wantPurgeThroughOldProcess(t, n, "/b", purge)
 
 	publish("second")
 	req := visitor.request(t, "GET", "/", nil)
@@ -221,6 +219,57 @@ func TestRestartOverlap(t *testing.T) {
 	if a := late(); a.StatusCode != http.StatusServiceUnavailable || a.Header.Get("Retry-After") == "" || !a.Close {
 		t.Errorf("the old process no longer knows who has access, but responded with %s: %s", a.Status, a.body)
 	}
+}
+
+// wantPurgeThroughOldProcess finishes a PURGE of path that began before a restart.
+func wantPurgeThroughOldProcess(t *testing.T, n *node, path string, finish func() fullResponse) {
+	t.Helper()
+	before, _ := n.fetch(t, path)
+	if _, hit := n.fetch(t, path); !hit {
+		t.Fatal("the new process has not stored the response")
+	}
+	if a := finish(); a.StatusCode != http.StatusOK || !strings.Contains(a.body, path) {
+		t.Errorf("the old process responded to a PURGE with %s: %s; want a receipt", a.Status, a.body)
+	}
+	if now, _ := n.fetch(t, path); now == before {
+		t.Error("the new process serves the purged response")
+	}
+}
+
+func TestPurgeReachesTheNewestProcess(t *testing.T) {
+	t.Parallel()
+	n, _ := startRestartable(t, restartConfigFor(countingOrigin(t)))
+	purge := beginRequest(t, n, "PURGE", "/a")
+	n.restart(t)
+	n.restart(t)
+	wantPurgeThroughOldProcess(t, n, "/a", purge)
+}
+
+// Release 0.5 hands over to this one and back. It cannot perform the old process's purges, which must not wait for it.
+func TestRestartFromAndToTheFifthRelease(t *testing.T) {
+	old := releasedEdge(t, "c799f7b5")
+	n, _ := startRestartable(t, restartConfigFor(countingOrigin(t)))
+	var kept int
+	eventually(t, "a response is on disk", func() bool {
+		kept, _ = n.fetch(t, "/kept")
+		return metricSum(t, n, "edge_store_objects", `tier="disk"`) > 0
+	})
+	visitor := &http.Client{Transport: new(http.Transport)}
+	startSteadyClients(t, 100*time.Millisecond, map[string]func() error{"h1": func() error { return wantOK(visitor.Get("http://" + n.http + "/kept")) }})
+	for _, program := range []string{old, filepath.Join(binDir, "edge")} {
+		purge := beginRequest(t, n, "PURGE", "/a")
+		n.install(t, program)
+		n.restart(t)
+		if a := purge(); a.StatusCode != http.StatusServiceUnavailable || a.Header.Get("Retry-After") == "" {
+			t.Errorf("to %s: a PURGE got %s: %s; want 503 with Retry-After", program, a.Status, a.body)
+		}
+		if got, hit := n.fetch(t, "/kept"); got != kept || !hit {
+			t.Errorf("to %s: got response %d, want %d from the cache", program, got, kept)
+		}
+	}
+	purge := beginRequest(t, n, "PURGE", "/b")
+	n.restart(t) // with the mailbox that 0.5 has passed on
+	wantPurgeThroughOldProcess(t, n, "/b", purge)
 }
 
 // startShortDrainNode starts a node with a short drain_timeout and a long restart_timeout. It aborts

@@ -40,7 +40,7 @@ type restartState struct {
 	predecessor    *handover.Predecessor
 	inheritedState handover.State
 	storeStartup   store.Startup
-	mailbox        *handover.Mailbox // for invalidations
+	mailbox        *handover.Mailbox // for invalidations and purges
 	failures       atomic.Uint64
 
 	takeoverTime      atomic.Pointer[time.Time]     // when the predecessor was told to drain

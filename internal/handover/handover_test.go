@@ -2,6 +2,7 @@ package handover
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -73,7 +74,7 @@ func runSuccessor(p *Predecessor, behaviour string) error {
 	return mailbox.Deliver(ctx, func(msg []byte) {
 		fmt.Fprintf(conn, "drained %t, key %d, %d draining, %s", state.Drained, state.TicketKeys[0][0], p.DrainingCount(), msg)
 		cancel()
-	})
+	}, nil)
 }
 
 func must[T any](v T, err error) T {
@@ -165,5 +166,25 @@ func TestCheckSupervisor(t *testing.T) {
 		if (err != nil) != c.refused {
 			t.Errorf("%s: %v", c.name, err)
 		}
+	}
+}
+
+func TestCall(t *testing.T) {
+	mailbox := must(OpenMailbox(new(listen.Sockets)))
+	defer mailbox.Close()
+	go mailbox.in.Read(make([]byte, 10)) // as in a release without calls
+	var reply string
+	if err := mailbox.Call("dropped", &reply); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Errorf("a dropped call: %v, want an error at once", err)
+	}
+	go mailbox.Deliver(t.Context(), nil, func(call *os.File) {
+		defer call.Close()
+		var request string
+		_ = json.NewDecoder(call).Decode(&request)
+		_ = json.NewEncoder(call).Encode(request + "!")
+	})
+	request := strings.Repeat("x", 2*messageBytesMax)
+	if err := mailbox.Call(request, &reply); err != nil || reply != request+"!" {
+		t.Errorf("%v and %d bytes, want the request with a suffix", err, len(reply))
 	}
 }
