@@ -33,6 +33,7 @@ var accessFixedConfigSites = []fixedConfigSite{
 	{"folders", onApplication, probeFolderTokens},
 	{"folder-files", onDirectory, probeFolderTokens},
 	{"folder-site", onPublished, probeFolderTokens},
+	{"lent-folder", onPublished, probeLentFolder},
 	{"cloudfront", onApplication, probeCloudFront},
 	{"login", onApplication, probeLogin},
 	{"clients", onApplication, probeChecksWithoutCredentials},
@@ -58,6 +59,9 @@ func (s *comboSite) addLoginService(d dice, copied string) string {
 func (s *comboSite) accessCheckSettings(name string) string {
 	for _, check := range comboAccessChecks {
 		if check.name == name {
+			if s.hasFeature(folderTokens) {
+				check.settings = strings.Replace(check.settings, "signed: {", "signed: {signature: path, ", 1)
+			}
 			return strings.ReplaceAll(check.settings, "$ask", s.forwardAuthSettings)
 		}
 	}

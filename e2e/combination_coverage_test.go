@@ -38,8 +38,10 @@ var comboOutcomes = func() map[string]func(*comboVisit, *comboResponse) bool {
 		"compressed miss": func(v *comboVisit, r *comboResponse) bool {
 			return cached(r, "; stored") && r.Header.Get("Content-Encoding") != "" && r.ContentLength < 0 && r.body != ""
 		},
-		"streamed upload": func(v *comboVisit, r *comboResponse) bool { return v.bodyWithoutLength && r.successful() },
-		"no-store header": func(_ *comboVisit, r *comboResponse) bool { return r.Header.Get("X-Logged-In") != "" },
+		"hit with a folder token": func(v *comboVisit, r *comboResponse) bool { return cached(r, "; hit") && v.token != "" },
+		"connection login":        func(v *comboVisit, r *comboResponse) bool { return v.path == "/mail/inbox" && r.successful() },
+		"streamed upload":         func(v *comboVisit, r *comboResponse) bool { return v.bodyWithoutLength && r.successful() },
+		"no-store header":         func(_ *comboVisit, r *comboResponse) bool { return r.Header.Get("X-Logged-In") != "" },
 		"trailer": func(v *comboVisit, r *comboResponse) bool {
 			return strings.Contains(fmt.Sprint(r.Trailer), v.visitor.marker)
 		},
@@ -61,7 +63,8 @@ var comboOutcomes = func() map[string]func(*comboVisit, *comboResponse) bool {
 }()
 
 func wantComboCoverage(t *testing.T, coverage *counterMap) {
-	want := []string{"requests", "reload", "restart", "tunnel", "dcz", "fetch as a guest", checkExactlyOnce}
+	want := []string{"requests", "reload", "restart", "tunnel", "dcz", "fetch as a guest", checkExactlyOnce,
+		"ticket", "login service with try", "limited token on 1 nodes", "limited token on 3 nodes"}
 	for _, request := range []string{"origin request", "upload to an origin with both versions"} {
 		want = append(want, request+" over HTTP/1.1", request+" over HTTP/2.0")
 	}
@@ -78,7 +81,9 @@ func wantComboCoverage(t *testing.T, coverage *counterMap) {
 		want = append(want, reader.name)
 	}
 	for outcome := range comboOutcomes {
-		want = append(want, outcome+" over HTTP/1.1", outcome+" over HTTP/2.0", outcome+" over HTTP/3.0")
+		if want = append(want, outcome+" over HTTP/2.0", outcome+" over HTTP/3.0"); outcome != "103" { // HTTP/1.1 gets no early hints
+			want = append(want, outcome+" over HTTP/1.1")
+		}
 	}
 	var summary []string
 	for _, name := range want {

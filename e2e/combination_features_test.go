@@ -108,10 +108,15 @@ var comboFeatures = []struct {
 	}},
 
 	// Access.
+	{folderTokens, onAny, 50, addFolderTokens},
 	{"login service", onAny, 100, func(d dice, s *comboSite) {
 		origin := s.name + "-web"
 		if s.backend != onApplication || d.withPercentChance(30) {
-			origin = s.addOrigin("login", s.startServer(d, serveLogin))
+			service := s.startServer(d, serveLogin)
+			if origin = s.addOrigin("login", service); d.withPercentChance(50) {
+				s.recordFeature("login service with try")
+				service.add(`try: ["{path}", %s]`, startPage.path)
+			}
 		}
 		s.forwardAuthSettings = fmt.Sprintf(`{origin: %s, path: /verify, copy: [%s]}`, origin, oneOf(d, "", "Remote-User"))
 	}},
@@ -229,6 +234,8 @@ var comboFeatures = []struct {
 	{"upgrade", onApplication, 80, addTunnel},
 	{"message streams", onApplication, 40, addMessageStreams},
 	{"tickets", onApplication, 50, addTickets},
+	{"full queue", onApplication, 30, addFullQueue},
+	{"connection logins", onApplication, 40, addConnectionLogins},
 	{"uploads", onApplication, 100, addUploads},
 }
 
@@ -264,7 +271,7 @@ func (s *comboSite) chooseAccessCheck(d dice, among rights) (comboAccessCheck, s
 	for {
 		if check := oneOf(d, comboAccessChecks...); among.include(check.requiredRights) {
 			s.recordFeature(check.name)
-			return check, strings.ReplaceAll(check.settings, "$ask", s.forwardAuthSettings)
+			return check, s.accessCheckSettings(check.name)
 		}
 	}
 }

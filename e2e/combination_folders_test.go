@@ -1,11 +1,81 @@
 package e2e
 
-// Probes for folder tokens.
+// Folder tokens in the combination test.
 
 import (
 	"fmt"
+	"os"
+	"path"
+	"path/filepath"
 	"strings"
 )
+
+// folderTokens is the feature with which all signatures of a site are folder tokens.
+const folderTokens = "folder tokens"
+
+// Visitors without signatureRight may borrow a token for lentFolder, in which redirects and rewrites lead to otherFilm.
+const (
+	lentFolder, otherFilm = "/films/42/", "/films/43/1.ts"
+	lentFolderRewrites    = "/films/42/next /films/43/1.ts 200\n/films/42/all/* /films/:splat 200\n"
+)
+
+var waysToOtherFilm = []string{"/films/42/next", "/films/42/all/43/1.ts", "/films/42/moved", "/films/42/renamed", "/films/42/../43/1.ts", otherFilm}
+
+func addFolderTokens(d dice, s *comboSite) {
+	s.configurePath(d.withPercentChance(50), "/films/*", s.accessCheckSettings("signed"))
+	s.host.add(`redirects: [{path: /films/42/moved, to: %s}, {path: /films/42/renamed, to: /films/42/1.ts}]`, otherFilm)
+	s.serve(comboResource{path: otherFilm, requiredRights: signatureRight, prepareRequest: func(d dice, v *comboVisit) {
+		if !v.visitor.rights.include(signatureRight) && v.token == "" && d.withPercentChance(50) {
+			v.borrowToken(oneOf(d, waysToOtherFilm...))
+		}
+	}})
+}
+
+// probeLentFolder tries each way out of the lent folder of a published site.
+func probeLentFolder(d dice, s *comboSite) {
+	s.recordFeature(folderTokens)
+	addFolderTokens(d, s)
+	noError(s.round.t, os.WriteFile(filepath.Join(s.directory, "_redirects"), []byte(lentFolderRewrites), 0o644))
+	probes := []comboProbe{memberA}
+	for _, way := range waysToOtherFilm {
+		probes = append(probes, memberA.withPath(way).mayFail(), guestC.withEdit(func(v *comboVisit) { v.borrowToken(way) }))
+	}
+	s.resources[0].beforeProbes = sendInOrder(probes...)
+}
+
+func (v *comboVisit) borrowToken(path string) {
+	v.path, v.mayFail = path, true
+	v.token = v.site.tokenFor(comboSecret, v.visitor, v.host, lentFolder)
+}
+
+// addFolderToken opens the whole host or, for every other request, only the path's folder.
+func (v *comboVisit) addFolderToken(secret string) {
+	folder := "/"
+	if !v.mayFail && v.visits%2 == 0 && !strings.Contains(v.path, "%") {
+		folder = strings.TrimSuffix(path.Dir(path.Clean(v.path)), "/") + "/"
+	}
+	if v.token == "" {
+		v.token = v.site.tokenFor(secret, v.visitor, v.host, folder)
+	}
+}
+
+// tokenFor returns a token that only this visitor has.
+func (s *comboSite) tokenFor(secret string, visitor *comboVisitor, host, folder string) string {
+	expires := futureExpiry[:7] + visitor.address[len(visitor.address)-3:]
+	return fmt.Sprintf("/t/%s/%d/%s", expires, strings.Count(folder, "/")-1, s.sign(secret, "folder "+expires+" "+host+folder))
+}
+
+// checkTokenInLocation checks that the site's redirects keep a token exactly if they stay within its folder.
+func (v *comboVisit) checkTokenInLocation(got *comboResponse) string {
+	if v.token == "" || !strings.Contains(v.token, "/2/") || got.StatusCode/100 != 3 {
+		return ""
+	}
+	want := map[string]string{"/films/42/moved": otherFilm, "/films/42/renamed": v.token + "/films/42/1.ts"}[v.path]
+	if location, _, _ := strings.Cut(got.Header.Get("Location"), "?"); want != "" && location != want {
+		return fmt.Sprintf("a redirect to %s, want %s", location, want)
+	}
+	return ""
+}
 
 func folderToken(expires, host, folder string) string {
 	return fmt.Sprintf("/t/%s/%d/%s", expires, strings.Count(folder, "/")-1, linkSignature(comboSecret, "folder "+expires+" "+host+folder))

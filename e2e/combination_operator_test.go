@@ -27,8 +27,9 @@ func (r *comboRound) addNodes(program string) {
 		n := &clusterNode{node: newNode(r.t), name: fmt.Sprint("n", i), listen: freeAddress(r.t), client: http.DefaultClient}
 		n.program, n.args = program, []string{"serve", "--config", filepath.Join(r.t.TempDir(), "edge.yaml")}
 		r.nodes = append(r.nodes, n)
-		settings := yamlBlock{}.add(`node: %s, data: %q, log: {level: error}, admin: {listen: %q}, server: {http: [%q], https: [%q], access_log: {path: %q}}`,
+		settings := yamlBlock{}.add(`node: %s, data: %q, log: {level: info}, admin: {listen: %q}, server: {http: [%q], https: [%q], access_log: {path: %q}}`,
 			n.name, n.dataDir, n.admin, n.http, n.https, filepath.Join(n.dataDir, "access.log"))
+		r.addAdminTokens(n, settings)
 		// Clients keep spare connections, and do not repeat a POST if edge closes one as they use it.
 		settings.add(`server: {limits: {header_timeout: 1h, idle_timeout: 1h}, forwarded: {trust: [%s]}}`, proxyAddress)
 		if d.withPercentChance(60) || r.seed == 1 {
@@ -144,7 +145,10 @@ func (s *comboScenario) purge(d dice, kind string) error {
 		return err
 	}
 	p := comboPurge{name: kind, version: site.version.Load(), covers: func(*comboVisit, *comboDocument) bool { return true }}
-	var body string
+	var body, token string
+	if site.hasFeature(folderTokens) && d.withPercentChance(50) { // the operator pastes a viewer's link
+		token = site.tokenFor(comboSecret, round.oracle.visitors[0], host, "/")
+	}
 	switch kind {
 	case "publish":
 		p.covers = func(_ *comboVisit, doc *comboDocument) bool { return doc.resource != fallbackPage }
@@ -156,11 +160,11 @@ func (s *comboScenario) purge(d dice, kind string) error {
 		if kind == "soft purge" {
 			mode = "soft"
 		}
-		body = fmt.Sprintf(`{"urls": [%q], "mode": %q}`, "https://"+host+s.url, mode)
+		body = fmt.Sprintf(`{"urls": [%q], "mode": %q}`, "https://"+host+token+s.url, mode)
 		p.covers = func(v *comboVisit, _ *comboDocument) bool { return !v.mayFail && v.unsignedTarget == s.url }
 	case "prefix purge":
 		prefix := "/" + strings.FieldsFunc(s.url, func(c rune) bool { return c == '/' || c == '?' })[0]
-		body = fmt.Sprintf(`{"prefixes": [%q]}`, host+prefix)
+		body = fmt.Sprintf(`{"prefixes": [%q]}`, host+token+prefix)
 		p.covers = func(v *comboVisit, _ *comboDocument) bool { return strings.HasPrefix(v.path+"/", prefix+"/") }
 	case "BAN of a tag", "PURGE of a pattern":
 		request := "PURGE /.*\nHost: " + host

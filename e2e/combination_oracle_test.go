@@ -75,6 +75,9 @@ type comboOracle struct {
 	coverage *counterMap
 	visitors []*comboVisitor
 
+	signatures sync.Map // the site of each valid signature
+	tickets    sync.Map // those issued
+
 	mu                  sync.Mutex
 	documents           map[documentKey]*comboDocument
 	documentsByStamp    map[string]*comboDocument
@@ -175,6 +178,7 @@ func (o *comboOracle) checkOriginRequest(s *comboSite, got *comboRequest) {
 		o.addFinding(comboFinding{s, checkIsolation, "an origin request that no visitor of this site sent", fmt.Sprintf("%.2000q", text)})
 		return
 	}
+	o.checkSignatures("an origin request", text, v.query) // a path that needs no signature keeps its query
 	problem := o.findOtherVisitorsData(v, text)
 	for name, values := range got.header {
 		if strings.HasPrefix(name, "X-Padding-") && !slices.Equal(values, v.header[name]) {
@@ -206,19 +210,23 @@ func (o *comboOracle) checkResponse(v *comboVisit, got *comboResponse) {
 	docs := o.documentsIn(text)
 	check(checkIsolation, o.findOtherVisitorsData(v, text))
 	check(checkIsolation, v.checkAffinityCookie(got, head))
-	check(checkIsolation, findTicket(text))
+	check(checkIsolation, v.checkTicket(got, text))
+	check(checkSecrets, v.checkTokenInLocation(got))
+	o.checkSignatures("a response to "+v.id, head, v.token+v.query)
 	check(checkIsolation, v.checkRenewalCookie(got, head))
 	for _, doc := range docs {
 		check(checkIsolation, v.checkStaysPrivate(got, doc))
 		if v.mustBeRefused || !v.visitor.rights.include(doc.requiredRights()) {
 			check(checkAccess, "received "+doc.String())
 		}
-		check(checkContent, v.checkDocument(doc))
+		if !v.isOverloaded(got) || doc.site != v.site || doc.resource != fallbackPage {
+			check(checkContent, v.checkDocument(doc))
+		}
 		check(checkContent, o.checkNotPurged(v, got, doc))
 	}
 	check(checkContent, v.checkBody(got, docs))
 	check(checkValidRequestsSucceed, v.checkStatus(got))
-	if v.resource.unstorable && got.successful() {
+	if v.resource.unstorable && got.successful() && !v.isOverloaded(got) {
 		o.mu.Lock()
 		o.unstorableVisits = append(o.unstorableVisits, v)
 		o.mu.Unlock()
@@ -345,6 +353,7 @@ func (v *comboVisit) checkStatus(got *comboResponse) string {
 	case got.abortErr != nil:
 		return got.abortErr.Error()
 	case v.header.Get(outageHeader) != "" && !got.successful():
+	case v.isOverloaded(got) && v.authorised():
 	case v.resource.status != 0 && v.resource.status == got.StatusCode:
 	case got.StatusCode >= 500, v.resourceExists() && v.authorised() != got.successful(), !v.authorised() && !v.mayFail && got.StatusCode < 400:
 		return fmt.Sprintf("status %d, authorised: %t", got.StatusCode, v.authorised())
@@ -401,5 +410,5 @@ func (v *comboVisit) describe() string {
 	for i := range paddingHeaderCount {
 		header.Del(fmt.Sprint("X-Padding-", i))
 	}
-	return fmt.Sprintf("request: %s %s%s from %s over %s, %v %.100q", v.method, v.host, v.target(), v.visitor.address, v.client.name, header, v.body)
+	return fmt.Sprintf("request: %s %s%s from %s over %s, %v %.100q", v.method, v.host, v.token+v.target(), v.visitor.address, v.client.name, header, v.body)
 }

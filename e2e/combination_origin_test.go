@@ -156,6 +156,9 @@ func (s *comboSite) serveFallback(w http.ResponseWriter, r *http.Request, got *c
 
 // serveLogin authorises members for all paths, and every visitor for /lobby.
 func serveLogin(w http.ResponseWriter, _ *http.Request, got *comboRequest) {
+	if got.path == startPage.path { // a public page, whose 200 is no permission
+		return
+	}
 	visitor := got.header.Get("X-Visitor")
 	w.Header().Set("Cache-Control", "max-age=60") // edge must still not cache the decision
 	if cookie := renewalCookieFor(got); cookie != "" {

@@ -21,9 +21,8 @@ func addServerNames(d dice, s *comboSite) {
 	for origin["insecure"] == nil { // until the server has TLS
 		origin = s.startServer(d, serve)
 	}
-	origin.add(`url: "%s%s", server_name: "{host}"`, origin["url"], strings.TrimSuffix(s.originFolder, s.rewritePrefix))
 	s.host.add(`names: ["*.tenants.%s"]`, s.hostname())
-	s.configurePath(false, "/tenants/*", "origin: "+s.addOrigin("tenants", origin))
+	s.mountOrigin("tenants", origin.add(`server_name: "{host}"`), "")
 	chooseName := func(d dice, v *comboVisit) { v.host = oneOf(d, "", "a.tenants.", "b.tenants.") + s.hostname() }
 	s.serve(comboResource{path: "/tenants/logo.svg"},
 		comboResource{path: "/tenants/order", reads: readsHeader("X-Visitor"), requireExactVariant: true, unstorable: true, prepareRequest: func(d dice, v *comboVisit) {

@@ -94,6 +94,7 @@ type comboRound struct {
 	fixedConfigSites []*comboSite // removed from the configuration after the probes
 	nodes            []*clusterNode
 	cacheSharing     bool
+	customerTokens   []string // of each node
 
 	nodeSettings    []yamlBlock  // of each node, without the sites
 	reloadMu        sync.Mutex   // guards the settings of the sites
@@ -136,6 +137,8 @@ func runCombination(t *testing.T, program string, seed uint64, coverage *counter
 		}
 		noError(t, playing.Wait())
 		r.checkNodes()
+		r.checkCustomer()
+		r.checkOutput()
 	})
 }
 

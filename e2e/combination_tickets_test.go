@@ -1,8 +1,11 @@
 package e2e
 
-// The combination test's tickets. The origin is never full, so no response may have one. TestTickets covers overload.
+// The combination test's tickets. Only the refusal of a full origin may have one.
 
-import "strings"
+import (
+	"fmt"
+	"strings"
+)
 
 const ticketCookie = "edge_ticket"
 
@@ -14,6 +17,25 @@ func (v *comboVisit) addTicket() {
 	if v.site.hasFeature("tickets") && v.visits%3 != 0 {
 		v.header.Set("Cookie", strings.TrimPrefix(v.header.Get("Cookie")+"; "+ticketCookie+"="+v.visitor.marker, "; "))
 	}
+}
+
+// isOverloaded reports whether a full origin refused the request. A fallback may have responded instead.
+func (v *comboVisit) isOverloaded(got *comboResponse) bool {
+	return v.resource.mayOverload && strings.Contains(fmt.Sprint(got.Header["Proxy-Status"]), "connection_limit_reached")
+}
+
+func (v *comboVisit) checkTicket(got *comboResponse, text string) string {
+	if !v.isOverloaded(got) || findTicket(text) == "" {
+		return findTicket(text)
+	}
+	v.site.round.coverage.get("ticket").Add(1)
+	if fmt.Sprint(got.Header["Cache-Control"], got.Header["Cdn-Cache-Control"]) != "[no-store] []" {
+		return "a ticket that another cache may store"
+	}
+	if _, twice := v.site.round.oracle.tickets.LoadOrStore(setCookiePair(&got.Response), true); twice {
+		return "a ticket that another response had"
+	}
+	return ""
 }
 
 func findTicket(text string) string {

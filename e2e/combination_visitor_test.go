@@ -94,6 +94,7 @@ type comboVisit struct {
 	beforeOriginResponse func()       // called by the origin before it responds
 	cancelsEarly         bool         // cancels the request while the origin works on it
 	bodyWithoutLength    bool         // sends the body without a length
+	token                string       // the folder token that precedes the path
 	unsignedTarget       string       // the target without a signature
 	priorPurges          []comboPurge // completed before the request was sent
 
@@ -150,6 +151,9 @@ func (s *comboScenario) newVisit(visitor *comboVisitor) *comboVisit {
 	}
 	v.unsignedTarget, v.cancelsEarly = v.target(), !s.pathMayFail && d.withPercentChance(3)
 	v.addCredentials(oneOf(d, "", "", visitor.marker))
+	if s.site.hasFeature(folderTokens) && visitor.rights.include(signatureRight) && d.withPercentChance(30) {
+		v.addFolderToken(comboSecret) // even if the path needs none
+	}
 	return v
 }
 
@@ -167,8 +171,10 @@ func (v *comboVisit) addCredentials(guess string) {
 			v.header.Set("Authorization", basicCredentials("member", secret))
 		case right == loginRight:
 			v.header.Set("X-Login", secret)
-		case right == signatureRight:
-			v.addQuery("expires=" + futureExpiry + "&sig=" + linkSignature(secret, futureExpiry+" "+v.host+v.target()))
+		case v.site.hasFeature(folderTokens):
+			v.addFolderToken(secret)
+		default:
+			v.addQuery("expires=" + futureExpiry + "&sig=" + v.site.sign(secret, futureExpiry+" "+v.host+v.target()))
 		}
 	}
 }
@@ -218,11 +224,11 @@ func (v *comboVisit) send() *comboResponse {
 	}
 	ctx = httptrace.WithClientTrace(ctx, trace)
 	req := must(http.NewRequestWithContext(ctx, v.method, v.client.baseURL, strings.NewReader(v.body)))
-	req.Host, req.Header, req.URL.Opaque = v.host, v.header.Clone(), v.target()
+	req.Host, req.Header, req.URL.Opaque = v.host, v.header.Clone(), v.token+v.target()
 	if v.bodyWithoutLength {
 		req.ContentLength = -1
 	}
-	if strings.HasPrefix(v.path, "//") { // otherwise parsed as an authority
+	if strings.HasPrefix(v.token+v.path, "//") { // otherwise parsed as an authority
 		req.URL.Opaque = "//" + req.Host + v.target()
 	}
 	a, err := v.client.tryDo(req)

@@ -1,0 +1,61 @@
+package e2e
+
+// Second origins with traits of their own, for a folder of a site.
+
+import (
+	"net/http"
+	"strings"
+	"sync"
+)
+
+// mountOrigin serves a folder of the site from another origin.
+func (s *comboSite) mountOrigin(folder string, origin yamlBlock, more string) {
+	origin.add(`url: "%s%s"`, origin["url"], strings.TrimSuffix(s.originFolder, s.rewritePrefix))
+	s.configurePath(false, "/"+folder+"/*", "origin: "+s.addOrigin(folder, origin)+more)
+}
+
+// addConnectionLogins adds an origin that remembers who has logged in on a connection, as NTLM and Negotiate do.
+// Its page names that user, and does not say that it is private.
+func addConnectionLogins(d dice, s *comboSite) {
+	const userHeader = "X-Connection-User"
+	var users sync.Map
+	scheme := oneOf(d, "NTLM", "Negotiate")
+	origin := s.startServer(d, func(w http.ResponseWriter, r *http.Request, got *comboRequest) {
+		conn := r.Context().Value(http.LocalAddrContextKey) // a pointer of each connection, unlike addresses, which are reused
+		if name, ok := strings.CutPrefix(got.header.Get("Authorization"), scheme+" "); ok {
+			users.LoadOrStore(conn, name)
+		}
+		if name, ok := users.Load(conn); ok {
+			got.header.Set(userHeader, name.(string))
+		}
+		s.serveResource(w, r, got)
+	})
+	if s.round.cacheSharing && d.withPercentChance(50) {
+		origin.add(`shield: fra`)
+	}
+	s.mountOrigin("mail", origin, ", access: {public: true}")
+	s.serve(comboResource{path: "/mail/inbox", skipsAccessCheck: true, reads: readsHeader(userHeader),
+		shouldFail: func(r *comboRequest) bool { return r.header.Get(userHeader)+r.header.Get("Authorization") == "" },
+		failStatus: http.StatusUnauthorized, failHeader: []string{"WWW-Authenticate", scheme, "Cache-Control", "private"},
+		prepareRequest: func(d dice, v *comboVisit) {
+			if d.withPercentChance(50) {
+				v.header.Set("Authorization", scheme+" "+v.visitor.marker)
+			}
+		}})
+}
+
+// addFullQueue adds an origin that concurrent visitors overload. Rules try to make its refusals storable.
+func addFullQueue(d dice, s *comboSite) {
+	origin := s.startServer(d, s.serveResource).add(`tickets: true, concurrency: 1, queue: 1`)
+	if s.round.cacheSharing && d.withPercentChance(50) {
+		origin.add(`shield: fra`)
+	}
+	rules := `, response: {set: {CDN-Cache-Control: max-age=60}}`
+	if d.withPercentChance(70) {
+		rules += `, fallback: {pages: {503: "` + siteDir(s.round.t, "busy.html", "busy") + `/busy.html"}}`
+	}
+	s.mountOrigin("busy", origin, rules)
+	s.serve(comboResource{path: "/busy/news", mayOverload: true, respond: sendSlowly},
+		comboResource{path: "/busy/account", mayOverload: true, respond: sendSlowly, header: []string{"Cache-Control", "private"},
+			reads: readsHeader("X-Visitor"), requireExactVariant: true, unstorable: true})
+}
