@@ -21,7 +21,7 @@ PREFIX  ?= /usr/local
 FUZZTIME ?= 10s
 SOAKTIME ?= 10m
 # The packages in which a mistake leaks or loses data.
-MUTATE ?= access access/htpasswd access/signedurl cache/cachekey cache/policy cache/purged dictionary origin/files publish/rules purge/forms
+MUTATE ?= access access/htpasswd access/signedurl cache/cachekey cache/policy cache/purged dictionary measure message origin/files publish/rules purge/forms
 
 .DEFAULT_GOAL := help
 .PHONY: help build dist package image release install run quick test test-full test-kubernetes soak check check-basic check-shell check-idle check-modules unit race e2e e2e-listed bench bench-short bench-hitratio bench-store fuzz mutate setup setup-full deploy-test clean

@@ -100,10 +100,11 @@ func TestLimitedTokensLeaveRoomForOthers(t *testing.T) {
 		accepted := 0
 		for i := range factsMax {
 			target := Target{Kind: Block, Host: fmt.Sprint(customer, ".test"), Agent: fmt.Sprint(i)}
-			if s.Put(Measure{Target: target, Expires: time.Now().Add(durationMax), By: target.Host}, true) == nil {
-				accepted++
-				s.order(t, Order{Target: target, End: true}) // by the operator
+			if s.Put(Measure{Target: target, Expires: time.Now().Add(durationMax), By: target.Host}, true) != nil {
+				break
 			}
+			accepted++
+			s.order(t, Order{Target: target, End: true}) // by the operator
 		}
 		if accepted != want || len(s.Active()) != 0 {
 			t.Errorf("customer %d: %d accepted and %d active, want %d and 0", customer, accepted, len(s.Active()), want)
@@ -127,6 +128,112 @@ func TestInvalidOrders(t *testing.T) {
 	for _, o := range orders {
 		if m, err := o.Parse(); err == nil {
 			t.Errorf("%+v: got %v, want an error", o, m)
+		}
+	}
+}
+
+func TestOrdersAtTheLimitsAreValid(t *testing.T) {
+	label := strings.Repeat("a", 63) + "."
+	host, agent := strings.Repeat(label, 3)+strings.Repeat("a", 61), strings.Repeat("a", patternBytesMax)
+	for _, c := range []struct {
+		order Order
+		want  string // "" for an error
+	}{
+		{Order{Target: Target{Kind: Bypass, Host: host}, For: "1s"}, "bypass on " + host},
+		{Order{Target: Target{Kind: Bypass, Host: host + "a"}, For: "1s"}, ""},
+		{Order{Target: Target{Kind: Bypass, Host: "a.test"}, For: "999ms"}, ""},
+		{Order{Target: Target{Kind: Bypass, Host: "a.test", Agent: "a"}, For: "1s"}, ""},
+		{Order{Target: Target{Kind: Block, Agent: agent}, For: "7d"}, `block agent "` + agent + `" on all hosts`},
+		{Order{Target: Target{Kind: Block, Agent: agent + "a"}, For: "7d"}, ""},
+		{Order{Target: Target{Kind: Block, Client: "0.0.0.0/0", Agent: "a*", Host: "A.test:8443"}, Except: "10.0.0.1/32", For: "1h"}, `block 0.0.0.0/0 agent "a*" on a.test except for 10.0.0.1`},
+	} {
+		m, err := c.order.Parse()
+		if (err != nil) != (c.want == "") || err == nil && m.String() != c.want {
+			t.Errorf("%+v: got %q and %v, want %q", c.order, m, err, c.want)
+		}
+	}
+}
+
+func TestActiveMeasuresAreLimited(t *testing.T) {
+	s := newSet()
+	put := func(i int, limitedToHosts bool) error {
+		return s.Put(Measure{Target: Target{Kind: Block, Agent: fmt.Sprint(i)}, Expires: time.Now().Add(time.Hour), By: fmt.Sprint(i)}, limitedToHosts)
+	}
+	for i := range activeMax + 1 {
+		if err := put(i, true); (err == nil) != (i < activeMax/2) {
+			t.Fatalf("measure %d of tokens with hosts: got %v, want %d accepted", i, err, activeMax/2)
+		}
+		if i >= activeMax/2 && (put(i, false) == nil) != (i < activeMax) {
+			t.Fatalf("measure %d of the operator: want %d accepted", i, activeMax)
+		}
+	}
+	if err := put(0, true); err != nil {
+		t.Errorf("extending a measure at the limit: %v, want it accepted", err)
+	}
+	if err := s.Put(Measure{Target: Target{Kind: Block, Agent: "unknown"}}, false); err != ErrNotActive {
+		t.Errorf("ending an unknown measure: got %v, want %v", err, ErrNotActive)
+	}
+}
+
+func TestMeasureOfALaterReleaseIsIgnored(t *testing.T) {
+	s := newSet()
+	s.facts.Put(cluster.KindMeasure, "a key that covers the country", []byte(`{"kind": "block", "country": "DE", "expires": "2100-01-01T00:00:00Z"}`), time.Now().Add(time.Hour))
+	if active := Open(s.facts).Active(); len(active) != 0 {
+		t.Errorf("got %v, want none: without its condition it blocks everyone", active)
+	}
+}
+
+func TestDigestAndOrderDependOnlyOnActiveMeasures(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		long, short := Order{Target: Target{Kind: Bypass, Host: "a.test"}, For: "1h"}, Order{Target: Target{Kind: Bypass, Host: "b.test"}, For: "1m"}
+		a, b := newSet(), newSet()
+		a.order(t, long, short)
+		b.order(t, long)
+		if active := a.Active(); len(active) != 2 || active[0].Host != "b.test" || a.Digest() == b.Digest() {
+			t.Errorf("got %v, want the shorter measure first, and different digests", active)
+		}
+		<-time.After(time.Minute)
+		if a.Digest() != b.Digest() {
+			t.Errorf("%v and %v have different digests, want the same", a.Active(), b.Active())
+		}
+	})
+}
+
+func TestMaintenanceSaysWhenToRetry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for duration, want := range map[string]time.Duration{"1m": time.Minute, "1h": 5 * time.Minute} {
+			s := newSet()
+			s.order(t, Order{Target: Target{Kind: Maintenance, Host: "a.test"}, For: duration})
+			r := request("GET a.test 192.0.2.1 x", new(route.Route))
+			if got := s.Apply(r).RetryAfter; got != want {
+				t.Errorf("maintenance for %s: retry after %v, want %v", duration, got, want)
+			}
+			if r.IgnoresMeasures = true; s.Apply(r).Status != 0 {
+				t.Error("a probe is refused, want it exempt")
+			}
+		}
+	})
+}
+
+func TestConfiguredBypassDoesNotBecomeTemporary(t *testing.T) {
+	s := newSet()
+	s.order(t, Order{Target: Target{Kind: Bypass, Host: "a.test"}, For: "1h"})
+	for _, configured := range []bool{false, true} {
+		rt := new(route.Route)
+		rt.Bypass = configured
+		r := request("GET a.test 192.0.2.1 x", rt)
+		if s.Apply(r); r.Route.BypassIsTemporary == configured {
+			t.Errorf("cache.bypass: %t: temporary is %t, want the opposite", configured, r.Route.BypassIsTemporary)
+		}
+	}
+}
+
+func TestOnlyTheStartOfAUserAgentIsMatched(t *testing.T) {
+	s := newSet()
+	s.order(t, Order{Target: Target{Kind: Block, Agent: "*Bot*"}, For: "1h"})
+	for padding, want := range map[int]int{509: 403, 510: 0} {
+		if got := s.Apply(request("GET a.test 192.0.2.1 "+strings.Repeat("x", padding)+"Bot", new(route.Route))).Status; got != want {
+			t.Errorf("after %d bytes: status %d, want %d", padding, got, want)
 		}
 	}
 }

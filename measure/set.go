@@ -57,7 +57,7 @@ func (s *Set) load() {
 	var all []matcher
 	for _, f := range s.facts.All(cluster.KindMeasure) {
 		// The key differs if a later release has added a condition, without which the measure would match too much.
-		if m := (Measure{}); json.Unmarshal(f.Value, &m) == nil && m.key() == f.Key && m.isActive() {
+		if m := (Measure{}); json.Unmarshal(f.Value, &m) == nil && m.isActive() && m.key() == f.Key {
 			all = append(all, matcher{m, network(m.Client), network(m.Except)})
 		}
 	}

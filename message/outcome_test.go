@@ -34,3 +34,25 @@ func FuzzAppendSFString(f *testing.F) {
 		}
 	})
 }
+
+func TestKeyIsEscapedInCacheStatus(t *testing.T) {
+	o := Outcome{Key: "\x1f ~\x7f\"\\\xc3"}
+	want(t, "status", string(o.AppendStatus(nil, "edge")), `edge; key="%1F ~%7F\"\\%C3"`)
+}
+
+func TestOutcomeToken(t *testing.T) {
+	for token, o := range map[string]Outcome{"none": {}, "hit": {Hit: true, Fwd: FwdStale}, "stale": {Fwd: FwdStale}} {
+		want(t, "token", o.Token(), token)
+	}
+}
+
+func TestOnlyASuccessfulFetchIsShared(t *testing.T) {
+	shared := Outcome{Collapsed: true, HasTTL: true}
+	want(t, "status 499", shared.SharedFetch(499), true)
+	want(t, "status 500", shared.SharedFetch(500), false)
+	for _, o := range []Outcome{{Collapsed: true}, {HasTTL: true}, {Collapsed: true, HasTTL: true, Detail: "stale-if-error"}} {
+		if o.SharedFetch(200) {
+			t.Errorf("%+v is a shared fetch, want none", o)
+		}
+	}
+}
