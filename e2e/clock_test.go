@@ -112,6 +112,7 @@ func TestClocksAnHourOff(t *testing.T) {
 		text := edge(t, "nodes", "--data", right.dataDir)
 		return (strings.Contains(text, "clock is off by 3600 s") || strings.Contains(text, "clock is off by 3599 s")) && strings.Contains(text, "clock is off by -3")
 	})
+	wantAll(t, edge(t, "status", "--data", right.dataDir), "the clock differs from other nodes")
 
 	for _, n := range nodes {
 		var before [3]int

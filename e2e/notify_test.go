@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
@@ -83,6 +84,10 @@ func TestNotifications(t *testing.T) {
 	nodes[0].editConfig(t, hook.settings, "") // on a slow machine, rejoining can outlast this test's short period
 	nodes[0].start(t)
 	hook.awaitOnce(t, "RESOLVED `node n0 is unreachable", outage, recovery, death)
+	hook.awaitOnce(t, "WARNING `the node started after a crash")
+	nodes[0].signal(t, os.Interrupt)
+	nodes[0].wait(t)
+	nodes[0].start(t)
 	nodes[1].awaitCheck(t, 0)
 	if strings.Contains(nodes[1].output.String()+nodes[1].adminText(t, "/v1/config"), "SECRET") {
 		t.Error("the URL is in the log or the API")

@@ -10,6 +10,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -29,6 +30,8 @@ type dataDir struct {
 	dir    string
 	lock   *os.File
 	shared bool // another process of a restart has the lock too, and uses the directory
+
+	crashNoticedAt time.Time // zero if the last process was told to stop
 }
 
 // lockHandoverKey is the key under which a restart passes the lock to the new process, so that no other
@@ -52,6 +55,9 @@ func lockDataDir(dir string) (*dataDir, error) {
 		return nil, fmt.Errorf("data directory %s: lock: %w", dir, err)
 	}
 	d := &dataDir{dir: dir, lock: lock}
+	if _, err := os.Lstat(filepath.Join(dir, restartSocketFile)); err == nil {
+		d.crashNoticedAt = time.Now()
+	}
 	d.removeRuntimeFiles() // left by a killed process
 	_ = d.checkOverwrite() // allocates the byte that later checks overwrite
 	return d, nil
@@ -125,8 +131,11 @@ func (d *dataDir) writeAdminAddr(admin string) error {
 // removeRuntimeFiles removes AddrFile and the restart socket, if they exist.
 func (d *dataDir) removeRuntimeFiles() {
 	_ = os.Remove(filepath.Join(d.dir, AddrFile))
-	_ = os.Remove(filepath.Join(d.dir, restartSocketFile))
+	d.recordStop()
 }
+
+// recordStop removes the restart socket, which the next start would take for the trace of a crash.
+func (d *dataDir) recordStop() { _ = os.Remove(filepath.Join(d.dir, restartSocketFile)) }
 
 // handOver leaves the directory to the new process, which shares the lock.
 func (d *dataDir) handOver() {

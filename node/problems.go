@@ -8,10 +8,13 @@ import (
 	"time"
 
 	"edgecdn/admin"
+	"edgecdn/cluster"
 	"edgecdn/pool"
 	"edgecdn/server"
 	"edgecdn/view"
 )
+
+const crashProblemDuration, clockSkewMax = 10 * time.Minute, time.Minute
 
 // clusterProblems returns the problems of all nodes, most severe first.
 func (n *node) clusterProblems(ctx context.Context) []view.Problem {
@@ -25,8 +28,12 @@ func (n *node) clusterProblems(ctx context.Context) []view.Problem {
 func (n *node) problems() (all []view.Problem) {
 	if n.state.currentPhase() != phaseStarting && n.server != nil {
 		for name, p := range n.origin.Pools() {
-			state := p.State()
-			all = append(all, poolProblems("origin", name, state)...)
+			state := n.originHealth(name, p)
+			failures := poolProblems("origin", name, state)
+			if len(failures) == 0 || failures[0].Level != view.Critical { // otherwise the origin is down
+				failures = append(failures, n.refreshes.problems(name)...)
+			}
+			all = append(all, failures...)
 			all = append(all, overloadProblems(name, state)...)
 			if r := n.origin.Rejection(name); r != nil {
 				all = append(all, view.Problem{Level: view.Critical, Area: "origins", What: "origin NAME: the bucket rejects requests", Detail: r.Reason, Since: r.Since}.About(name))
@@ -36,6 +43,9 @@ func (n *node) problems() (all []view.Problem) {
 			if !s.Draining {
 				all = append(all, streamProblems(&s)...)
 			}
+		}
+		if n.cluster != nil {
+			all = append(all, clockProblems(n.cluster.Members())...)
 		}
 		all = append(all, n.notifier.Problems()...)
 		all = append(all, n.cacheSharingProblems()...)
@@ -47,6 +57,9 @@ func (n *node) problems() (all []view.Problem) {
 	}
 	if why := n.outOfServiceError(); why != nil {
 		all = append(all, nodeProblem(view.Critical, "the node is out of service", *why, time.Time{}))
+	}
+	if at := n.dataDir.crashNoticedAt; time.Since(at) < crashProblemDuration {
+		all = append(all, nodeProblem(view.Warning, "the node started after a crash", "it was killed, it panicked, or the machine was reset; see the system's log", at))
 	}
 	st := n.status()
 	return slices.Concat(all, statusProblems(&st), n.adminTLSProblems(), n.siteProblems(), n.dnsProblems(), n.limitProblems())
@@ -61,6 +74,17 @@ func (n *node) adminTLSProblems() (all []view.Problem) {
 		all = append(all, nodeProblem(view.Warning, "cannot reload admin.tls", err.Error(), time.Time{}))
 	}
 	return all
+}
+
+// clockProblems blames this node's clock if it disagrees with most other nodes.
+func clockProblems(members []cluster.Member) []view.Problem {
+	others := slices.DeleteFunc(members, func(m cluster.Member) bool { return m.Self || !m.StreamUp })
+	differing := slices.DeleteFunc(slices.Clone(others), func(m cluster.Member) bool { return m.ClockSkew.Abs() <= clockSkewMax })
+	if 2*len(differing) <= len(others) {
+		return nil
+	}
+	detail := fmt.Sprintf("by %v from node %s; check NTP", differing[0].ClockSkew.Abs().Round(time.Second), differing[0].Name)
+	return []view.Problem{nodeProblem(view.Warning, "the clock differs from other nodes", detail, time.Time{})}
 }
 
 func nodeProblem(level, what, detail string, since time.Time) view.Problem {
@@ -131,6 +155,30 @@ func poolProblems(noun, name string, s pool.State) (all []view.Problem) {
 		all = append(all, view.Problem{Level: view.Warning, Area: "origins", What: noun + " NAME: DNS lookups fail", Detail: s.ResolutionError}.About(name))
 	}
 	return all
+}
+
+// recoveryDelay is how long no request to an endpoint must fail before indirect evidence shows that it works.
+const recoveryDelay = 10 * time.Second
+
+// originHealth returns the state of an origin's pool as operators see it.
+func (n *node) originHealth(name string, p *pool.Pool) pool.State {
+	s := p.State()
+	forgetOldFailures(s.Endpoints, time.Now(), func(t time.Time) bool { return n.peers != nil && n.peers.FetchedSince(name, t) })
+	return s
+}
+
+// forgetOldFailures clears the failed requests of endpoints that have worked since. A node that fetches through
+// others sends no request that could show this. Another node's fetch does not tell which endpoint works, so it
+// counts only if all seem to be down.
+func forgetOldFailures(endpoints []pool.EndpointState, now time.Time, peerFetchedSince func(time.Time) bool) {
+	allDown := !slices.ContainsFunc(endpoints, func(e pool.EndpointState) bool { why, _ := endpointFailure(&e); return why == "" })
+	for i := range endpoints {
+		e := &endpoints[i]
+		passedCheck := e.Probed && e.ProbeError == "" && e.ProbedAt.After(e.FailedAt)
+		if now.Sub(e.FailedAt) >= recoveryDelay && (passedCheck || allDown && peerFetchedSince(e.FailedAt)) {
+			e.InRow, e.Breaker = 0, "closed"
+		}
+	}
 }
 
 // consecutiveFailuresMax is the number of consecutive failed requests after which an endpoint is

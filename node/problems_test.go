@@ -9,6 +9,7 @@ import (
 
 	"edgecdn/admin"
 	"edgecdn/certs"
+	"edgecdn/cluster"
 	"edgecdn/pool"
 	"edgecdn/server"
 	"edgecdn/view"
@@ -88,4 +89,53 @@ func TestACMEProblems(t *testing.T) {
 	if all := view.MergeProblems(acmeProblems(many, 0, nil)); len(all) != 11 || all[10].Detail != "at least 490 not shown" {
 		t.Errorf("500 failing names: %v", all)
 	}
+}
+
+func TestRecoveryWithoutOwnRequests(t *testing.T) {
+	now := time.Now()
+	failed := pool.EndpointState{Address: "a", Up: true, Breaker: "open", InRow: 9, FailedAt: now.Add(-time.Minute)}
+	failing, checked, checkedBefore, unhealthy, other := failed, failed, failed, failed, failed
+	failing.FailedAt, other.Address = now.Add(-9*time.Second), "b"
+	checked.Probed, checked.ProbedAt = true, now
+	checkedBefore.Probed, checkedBefore.ProbedAt = true, now.Add(-time.Hour)
+	unhealthy.Probed, unhealthy.ProbedAt, unhealthy.Up, unhealthy.ProbeError = true, now, false, "answered 403"
+	healthy := pool.EndpointState{Address: "b", Up: true, Breaker: "closed"}
+	const down, oneDown = "origin web is down", "origin web: a is down"
+	for name, c := range map[string]struct {
+		endpoints   []pool.EndpointState
+		peerFetched time.Time
+		want        string
+	}{
+		"no evidence":                  {[]pool.EndpointState{failed}, time.Time{}, down},
+		"a peer's later fetch":         {[]pool.EndpointState{failed, other}, now, ""},
+		"a peer's earlier fetch":       {[]pool.EndpointState{failed}, now.Add(-time.Hour), down},
+		"a recent failure":             {[]pool.EndpointState{failing}, now, down},
+		"one endpoint among several":   {[]pool.EndpointState{failed, healthy}, now, oneDown},
+		"a later check":                {[]pool.EndpointState{checked, healthy}, time.Time{}, ""},
+		"an earlier check":             {[]pool.EndpointState{checkedBefore}, time.Time{}, down},
+		"a failed check beside a peer": {[]pool.EndpointState{unhealthy}, now, down},
+	} {
+		forgetOldFailures(c.endpoints, now, c.peerFetched.After)
+		got := ""
+		for _, p := range poolProblems("origin", "web", pool.State{Endpoints: c.endpoints}) {
+			got += p.What
+		}
+		if got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestClockProblems(t *testing.T) {
+	withSkews := func(skews ...time.Duration) []view.Problem {
+		members := []cluster.Member{{Self: true}, {ClockSkew: time.Hour}} // the second is unreachable
+		for _, skew := range skews {
+			members = append(members, cluster.Member{Name: "b", StreamUp: true, ClockSkew: skew})
+		}
+		return clockProblems(members)
+	}
+	wantProblems(t, withSkews())
+	wantProblems(t, withSkews(time.Minute, -time.Minute))
+	wantProblems(t, withSkews(time.Hour, 0))
+	wantProblems(t, withSkews(-time.Hour, -time.Hour, 0), "warning | the clock differs from other nodes | by 1h0m0s from node b; check NTP")
 }

@@ -60,6 +60,7 @@ func (n *node) handleRestarts(ctx context.Context, commands *restartSocket) erro
 		reply := func(RestartResult, error) {}
 		select {
 		case <-ctx.Done():
+			n.dataDir.recordStop() // before the drain, which a second signal may cut short
 			return nil
 		case <-n.restarts.signals:
 		case reply = <-commands.requests:

@@ -128,7 +128,7 @@ func (n *node) openCache(cfg *config.Config) (err error) {
 		return err
 	}
 	n.dictionary = dictionary.New(n.retainedSiteVersions, n.matchRoute)
-	n.cache = cache.New(cache.Config{Store: n.store, Proxy: n.proxy, Match: n.matchRoute, Dictionaries: n.dictionary, Log: n.log})
+	n.cache = cache.New(cache.Config{Store: n.store, Proxy: n.proxy, Match: n.matchRoute, Dictionaries: n.dictionary, ObserveFill: n.refreshes.observe, Log: n.log})
 	return n.replayPurges(cfg)
 }
 
