@@ -79,7 +79,7 @@ func (o Order) Parse() (Measure, error) {
 	client, clientErr := canonicalNetwork(o.Client)
 	except, exceptErr := canonicalNetwork(o.Except)
 	m := Measure{Target: Target{o.Kind, authority.WithoutPort(host), client, o.Agent}, Except: except}
-	duration, _ := unit.ParseDuration(o.For)
+	duration, durationErr := unit.ParseDuration(o.For)
 	switch {
 	case o.Kind != Block && o.Kind != Maintenance && o.Kind != Bypass:
 		return m, fmt.Errorf("unknown kind %.80q: use block, maintenance or bypass", o.Kind)
@@ -97,6 +97,8 @@ func (o Order) Parse() (Measure, error) {
 		return m, errors.New("give either a duration (--for 1h) or --end")
 	case o.End:
 		return m, nil
+	case durationErr != nil:
+		return m, fmt.Errorf("%.80q is not a duration: give each number a unit, as in 30m or 1h30m", o.For)
 	case duration < time.Second || duration > durationMax:
 		return m, fmt.Errorf("%.80q is not a duration from 1s to 168h: lasting rules belong in edge.yaml", o.For)
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/alecthomas/kong"
@@ -51,5 +52,13 @@ func TestCommandsThatReadTheDataDirectoryUseEdgeData(t *testing.T) {
 	}
 	if check(kong.Must(&cli{}).Model.Node); found == 0 {
 		t.Error("no command has --data")
+	}
+}
+
+func TestUserAgentsAreShownWhole(t *testing.T) {
+	agent := strings.Repeat("Mozilla/5.0 ", 16) + "GreedyBot"
+	screen := redraw("1.0  "+(&topCmd{By: "agents"}).keyText(agent, 80)+"\n", 80, 24, true)
+	if rows := strings.Split(screen, "\x1b[K\n"); len(rows) != 4 || !strings.Contains(strings.Join(rows, ""), agent) {
+		t.Errorf("got %q, want the whole user agent in three rows", screen)
 	}
 }

@@ -2,13 +2,17 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
 	"net/http"
 	"os"
 	"slices"
+	"strings"
 	"time"
+
+	"github.com/alecthomas/kong"
 
 	"edgecdn/admin"
 	"edgecdn/measure"
@@ -17,16 +21,27 @@ import (
 // measureFlags is what the commands for temporary measures share.
 type measureFlags struct {
 	nodeFlags `embed:""`
-	For       string `placeholder:"DURATION" help:"How long the measure lasts, such as 10m; at most 168h. Required unless --end is given."`
-	End       bool   `help:"End the measure now."`
-	Except    string `placeholder:"ADDRESS" help:"Exempt this client address or network."`
+	For       string     `placeholder:"DURATION" help:"How long the measure lasts, such as 10m; at most 168h. Required unless --end is given."`
+	End       bool       `help:"End the measure now."`
+	Except    singleFlag `placeholder:"ADDRESS" help:"Exempt this client address or network."`
+}
+
+// singleFlag refuses a second value, which would replace the first where the operator means both.
+type singleFlag string
+
+// Decode implements kong.MapperValue.
+func (f *singleFlag) Decode(ctx *kong.DecodeContext) error {
+	if *f != "" {
+		return errors.New("can be given only once")
+	}
+	return ctx.Scan.PopValueInto("string", (*string)(f))
 }
 
 type blockCmd struct {
 	measureFlags `embed:""`
-	Client       string `arg:"" optional:"" help:"Client address or network."`
-	Agent        string `placeholder:"PATTERN" help:"Block this User-Agent. Case matters, and * stands for any text."`
-	Host         string `placeholder:"HOST" help:"Block only requests for this name. Default: all hosts."`
+	Client       string     `arg:"" optional:"" help:"Client address or network."`
+	Agent        singleFlag `placeholder:"PATTERN" help:"Block this User-Agent. The whole header must match, case matters, and * stands for any text."`
+	Host         string     `placeholder:"HOST" help:"Block only requests for this name. Default: all hosts."`
 }
 
 // Help implements kong.HelpProvider.
@@ -42,7 +57,12 @@ Examples:
 
 // Run orders the measure.
 func (c *blockCmd) Run() error {
-	return c.order(measure.Target{Kind: measure.Block, Host: c.Host, Client: c.Client, Agent: c.Agent})
+	agent := string(c.Agent)
+	err := c.order(measure.Target{Kind: measure.Block, Host: c.Host, Client: c.Client, Agent: agent})
+	if err == nil && !c.End && agent != "" && !strings.Contains(agent, "*") {
+		printError(fmt.Sprintf("only a User-Agent that is exactly %q is blocked: to block all that contain it, use --agent '*%s*'", agent, agent))
+	}
+	return err
 }
 
 type maintenanceCmd struct {
@@ -80,7 +100,7 @@ Examples:
 func (c *bypassCmd) Run() error { return c.order(measure.Target{Kind: measure.Bypass, Host: c.Host}) }
 
 func (f *measureFlags) order(target measure.Target) error {
-	order := measure.Order{Target: target, Except: f.Except, For: f.For, End: f.End}
+	order := measure.Order{Target: target, Except: string(f.Except), For: f.For, End: f.End}
 	m, err := order.Parse()
 	if err != nil {
 		return codedError{fmt.Errorf("%s: %w", target.Kind, err), exitUsage}

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -73,7 +74,7 @@ func (c *topCmd) run() error {
 		var text strings.Builder
 		width, height := int(cmp.Or(size.Col, 80)), int(cmp.Or(size.Row, 24))
 		c.print(&text, o, noListReason, height/6)
-		fmt.Print(redraw(text.String(), width, height))
+		fmt.Print(redraw(text.String(), width, height, c.By == "agents"))
 		return true
 	})
 	if err != nil {
@@ -82,10 +83,16 @@ func (c *topCmd) run() error {
 	return nil
 }
 
-// redraw returns terminal output that replaces the screen with text, cropped to width and height.
-func redraw(text string, width, height int) string {
+// redraw returns terminal output that replaces the screen with text, cropped to height. Long lines are wrapped
+// or cropped.
+func redraw(text string, width, height int, wrap bool) string {
 	const home, clearLine, clearBelow = "\x1b[H", "\x1b[K", "\x1b[J"
 	screen, lines := home, strings.Split(strings.TrimSuffix(text, "\n"), "\n")
+	for i := 0; wrap && width > 1 && i < len(lines); i++ {
+		if line := []rune(strings.TrimRight(lines[i], " ")); len(line) >= width {
+			lines = slices.Insert(lines, i+1, string(line[width-1:]))
+		}
+	}
 	for _, line := range lines[:min(len(lines), height-1)] {
 		screen += fmt.Sprintf("%.*s%s\n", width-1, line, clearLine)
 	}
@@ -136,8 +143,16 @@ func (c *topCmd) printList(w tableWriter, rows []view.Row) {
 		if r.FetchMS > 0 {
 			note += ", " + oneDecimal(r.FetchMS) + " ms"
 		}
-		w.printRow(amount, shorten(r.Key, 80), note)
+		w.printRow(amount, c.keyText(r.Key, 80), note)
 	}
+}
+
+// keyText shortens a key, unless it is a user agent: crawlers put their name last.
+func (c *topCmd) keyText(key string, length int) string {
+	if c.By == "agents" {
+		return key
+	}
+	return shorten(key, length)
 }
 
 func (c *topCmd) ranksBytes() bool { return strings.HasSuffix(c.By, "bytes") }
