@@ -38,6 +38,8 @@ type auditLine struct {
 	// Status is the response status, and Result describes the outcome.
 	Status int    `json:"status"`
 	Result string `json:"result"`
+	// Reason is the one given for a purge.
+	Reason string `json:"reason,omitempty"`
 }
 
 // auditLog appends to the audit file. It opens the file for each line, because writes are rare and the
@@ -56,8 +58,12 @@ func newAuditLog(dataDir string, log *slog.Logger, errors *atomic.Uint64) *audit
 
 // record writes a line for a request that was authenticated as c.
 func (a *auditLog) record(c *credential, r *http.Request, action string, status int, result string) {
+	a.recordWithReason(c, r, action, status, result, "")
+}
+
+func (a *auditLog) recordWithReason(c *credential, r *http.Request, action string, status int, result, reason string) {
 	path := string(signedurl.AppendMaskedTokens(nil, r.RequestURI))
-	line := auditLine{time.Now().UTC(), c.name, clientAddr(r).String(), r.Method, truncate(path), truncate(action), status, truncate(result)}
+	line := auditLine{time.Now().UTC(), c.name, clientAddr(r).String(), r.Method, truncate(path), truncate(action), status, truncate(result), truncate(reason)}
 	a.log.Info("admin: token used", "token", line.Token, "client", line.Client, "method", line.Method, "path", line.Path,
 		"what", line.What, "status", line.Status, "result", line.Result)
 	if err := a.write(line); err != nil {

@@ -48,8 +48,9 @@ type fakeNode struct {
 func (n *fakeNode) sources(data string) Sources {
 	operations := testOperations("")
 	v := testView(operations)
+	past := testHistory(data, v)
 	return Sources{
-		Problems: v.Problems, View: func() *view.View { return v }, History: testHistory(data, v),
+		Problems: v.Problems, View: func() *view.View { return v }, History: past, AddEvent: past().AddEvent,
 		Operations:      func() *Operations { return operations },
 		DataDir:         data,
 		WithoutToken:    strings.Clone,

@@ -7,9 +7,20 @@ import (
 	"time"
 
 	"edgecdn/history"
+	"edgecdn/purge"
 )
 
-// serveHistory responds with the past traffic and problems of all nodes.
+// recordPurge counts and audits an accepted purge. One of a host or of everything is also an event of the history.
+func (s *Server) recordPurge(r *http.Request, p *purgeBody, id purge.ID, status int) {
+	c := credentialOf(r)
+	s.stats.PurgesAccepted.Add(1)
+	s.audit.recordWithReason(c, r, p.describe(), status, "purge "+id.String(), p.Reason)
+	if p.Kind == purge.All || p.Kind == purge.Host {
+		s.sources.AddEvent(history.Purge, p.describe()+" by "+c.name, p.Reason)
+	}
+}
+
+// serveHistory responds with the past traffic, problems and events of all nodes.
 func (s *Server) serveHistory(w http.ResponseWriter, r *http.Request) {
 	params, ok := parseQuery(w, r, "since", "until", "month", "lists", "host", "by_node")
 	if !ok {

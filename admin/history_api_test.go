@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"encoding/json"
 	"os"
 	"strings"
 	"testing"
@@ -53,5 +54,29 @@ func TestHistoryAPI(t *testing.T) {
 	n.purges = nil
 	if code := s.do(testRequest{path: "/v1/history", authorization: "Bearer " + token}).Code; code != 503 {
 		t.Errorf("while the node starts: %d, want 503", code)
+	}
+}
+
+func TestLargePurgesAndMeasuresAreEvents(t *testing.T) {
+	s, token, _ := newTestServer(t, &fakeNode{purges: &purgesFake{}})
+	for _, post := range [][2]string{
+		{"purges", `{"all":true,"reason":"wrong prices"}`}, {"purges", `{"hosts":["a.example"]}`},
+		{"purges", `{"urls":["https://a.example/"]}`}, {"purges", `{"hosts":["b.example"],"dry_run":true}`},
+		{"measures", `{"kind":"block","client":"192.0.2.1","for":"1h"}`}, {"measures", `{"kind":"block","client":"192.0.2.1","end":true}`},
+		{"measures", `{"kind":"bypass","host":"typo.example","for":"1h"}`},
+	} {
+		s.do(testRequest{method: "POST", path: "/v1/" + post[0], body: post[1], authorization: "Bearer " + token})
+	}
+	var report history.Report
+	json.Unmarshal(s.do(testRequest{path: "/v1/history?since=1h", authorization: "Bearer " + token}).Body.Bytes(), &report)
+	got := ""
+	for _, e := range report.Events {
+		got += e.What + ": " + e.Detail + "\n"
+	}
+	if want := "purge all by ops: wrong prices\npurge host a.example by ops: \nblock by ops: 192.0.2.1 on all hosts for 1h\n"; got != want {
+		t.Errorf("got events\n%swant\n%s", got, want)
+	}
+	if log, _ := os.ReadFile(s.audit.path); !strings.Contains(string(log), `"reason":"wrong prices"`) {
+		t.Errorf("want the reason in the audit log:\n%s", log)
 	}
 }

@@ -11,8 +11,10 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
+	"edgecdn/history"
 	"edgecdn/measure"
 	"edgecdn/view"
 )
@@ -84,7 +86,9 @@ func (s *Server) orderMeasure(w http.ResponseWriter, r *http.Request) {
 		status, err = s.putMeasure(c, m)
 	}
 	if err == nil {
-		s.audit.record(c, r, action, status, "done")
+		if s.audit.record(c, r, action, status, "done"); !order.End {
+			s.sources.AddEvent(history.Measure, string(m.Kind)+" by "+c.name, strings.TrimPrefix(action, string(m.Kind)+" "))
+		}
 		writeJSON(w, status, s.measureList(r, confirmTimeout))
 	} else if s.audit.record(c, r, action, status, err.Error()); status == http.StatusForbidden {
 		s.forbid(w, []Scope{ScopeMeasures}, err.Error())

@@ -95,8 +95,7 @@ func (s *Server) postPurge(w http.ResponseWriter, r *http.Request) {
 			receipt, status = applied, http.StatusOK
 		}
 	}
-	s.stats.PurgesAccepted.Add(1)
-	s.audit.record(credentialOf(r), r, p.describe(), status, "purge "+receipt.ID.String())
+	s.recordPurge(r, p, receipt.ID, status)
 	self := purgesPath + "/" + receipt.ID.String()
 	w.Header().Set("Location", self)
 	if status == http.StatusOK {

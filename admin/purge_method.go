@@ -107,8 +107,7 @@ func (s *Server) purgeSelection(w http.ResponseWriter, r *http.Request, p *Metho
 			s.failPurge(w, r, body, err)
 			return
 		}
-		s.stats.PurgesAccepted.Add(1)
-		s.audit.record(c, r, body.describe(), http.StatusOK, "purge "+receipt.ID.String())
+		s.recordPurge(r, body, receipt.ID, http.StatusOK)
 		if i == 0 {
 			first = receipt
 		}

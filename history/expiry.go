@@ -90,7 +90,7 @@ func (d *directory) reduceOldest(ctx context.Context, files []file, bytesMax int
 	return err
 }
 
-// reduce replaces the records of f by their sum. It drops the details of problems, which may name a client.
+// reduce replaces the records of f by their sum. It drops the details of problems and events, which may name a client.
 func (d *directory) reduce(ctx context.Context, f *file) error {
 	var sum totals
 	records, hasDetails := 0, false
@@ -98,6 +98,10 @@ func (d *directory) reduce(ctx context.Context, f *file) error {
 		for i := range r.problems {
 			hasDetails = hasDetails || r.problems[i].Detail != ""
 			r.problems[i].Detail = ""
+		}
+		for i := range r.events {
+			hasDetails = hasDetails || r.events[i].Detail != ""
+			r.events[i].Detail = ""
 		}
 		sum.add(r)
 		records++

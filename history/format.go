@@ -42,6 +42,9 @@ func (r *record) text() (b []byte) {
 	for _, p := range r.problems {
 		line("problem", p.Since.Unix(), p.Until.Unix(), p.Level, p.What, p.Detail)
 	}
+	for _, e := range r.events {
+		line("event", e.Time.Unix(), e.Kind, e.What, e.Detail)
+	}
 	for _, row := range r.rows {
 		line("top", row.List, row.Count, row.Route, row.Host, row.Key, row.Scheme, row.Why)
 	}
@@ -100,6 +103,9 @@ func (r *record) parse(text string) error {
 		case "problem":
 			f.rest = strings.Clone(f.rest) // problems outlive the text
 			r.problems = append(r.problems, Problem{Since: utc(f.seconds()), Until: utc(f.seconds()), Level: f.text(), What: f.text(), Detail: f.text()})
+		case "event":
+			f.rest = strings.Clone(f.rest)
+			r.events = append(r.events, Event{Time: utc(f.seconds()), Kind: EventKind(f.text()), What: f.text(), Detail: f.text()})
 		case "top":
 			r.rows = append(r.rows, view.IntervalRow{List: f.text(), Count: f.number(), Route: f.text(), Host: f.text(), Key: f.text(), Scheme: f.text(), Why: f.text()})
 		}

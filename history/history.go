@@ -1,4 +1,4 @@
-// Package history keeps a node's past traffic and problems on disk, and adds up those of all nodes for
+// Package history keeps a node's past traffic, problems and events on disk, and adds up those of all nodes for
 // operators. Nothing is replicated.
 //
 // A record holds only differences of one process's counters. So records add up in any order, whichever
@@ -7,6 +7,7 @@
 //	history.go             takes a record every five minutes
 //	record.go format.go    a record, and its encoding
 //	lists.go problems.go   merging top lists and problems
+//	events.go              starts, reloads, large purges and measures
 //	files.go expiry.go     the directory, and what is dropped from it
 //	query.go report.go     one node's answer; the sum of all nodes
 //	period.go              times as operators type them
@@ -56,7 +57,7 @@ type Config struct {
 // Stats counts failures and the limits that were hit.
 type Stats struct {
 	WriteErrors atomic.Uint64 `metric:"edge_history_write_errors_total" help:"Writes of the history that failed or timed out."`
-	Trimmed     atomic.Uint64 `metric:"edge_history_trimmed_total" help:"History files and unwritten records reduced or deleted early (size limit)."`
+	Trimmed     atomic.Uint64 `metric:"edge_history_trimmed_total" help:"History files, unwritten records and events reduced or deleted early (size limit)."`
 	Refused     atomic.Uint64 `metric:"edge_history_refused_total" help:"History queries refused (concurrency limit or timeout)."`
 }
 
@@ -67,6 +68,7 @@ type History struct {
 	client     *cluster.Client
 	now        func() time.Time
 	handedOver chan struct{}
+	eventAdded chan struct{}
 	querySlots chan struct{}
 
 	// diskSlot guards dir. With one slot, a stalled disk holds one thread, and a query finds each record
@@ -78,8 +80,10 @@ type History struct {
 	began           time.Time         // of the current interval
 	hostsBefore     map[string]Counts // the counters at that time
 	peerBytesBefore uint64
-	problems        []Problem // seen in the current interval
-	unwritten       []*record // immutable records, oldest first
+	problems        []Problem         // seen in the current interval
+	events          []Event           // not yet in a record
+	eventCounts     map[EventKind]int // of the current interval
+	unwritten       []*record         // immutable records, oldest first
 	writeErr        error
 }
 
@@ -88,6 +92,7 @@ func New(cfg Config) *History {
 	h := &History{
 		cfg: cfg, client: cluster.NewClient(cfg.Dial, protocol), now: time.Now, began: time.Now(), hostsBefore: map[string]Counts{},
 		handedOver: make(chan struct{}), querySlots: make(chan struct{}, queriesMax), diskSlot: make(chan struct{}, 1),
+		eventAdded: make(chan struct{}, 1), eventCounts: map[EventKind]int{},
 	}
 	h.dir = directory{path: cfg.Dir, bytesMax: directoryBytesMax, trimmed: &h.stats.Trimmed}
 	return h
@@ -109,6 +114,8 @@ func (h *History) HandOver() { close(h.handedOver) }
 // Run writes a record at the end of each interval, and when ctx ends.
 func (h *History) Run(ctx context.Context) error {
 	defer h.client.Close()
+	var events sync.WaitGroup
+	events.Go(func() { h.writeEvents(ctx) })
 	for period, handedOver := interval, h.handedOver; ctx.Err() == nil; {
 		now := h.now()
 		end := time.After(now.Truncate(period).Add(period).Sub(now))
@@ -121,6 +128,7 @@ func (h *History) Run(ctx context.Context) error {
 		}
 		h.endInterval()
 	}
+	events.Wait()
 	h.endInterval()
 	h.write(context.Background(), lastWriteTimeout, false)
 	return nil
@@ -130,7 +138,7 @@ func (h *History) Run(ctx context.Context) error {
 func (h *History) current(reset bool) *record {
 	// The middle of the interval is right even if the timer was late or the clock has been corrected.
 	start := h.now().Add(-time.Since(h.began) / 2).Truncate(interval).Unix()
-	r := &record{span: span{start, start + intervalSeconds}, rows: leadingRows(h.cfg.Rows(reset)), problems: slices.Clone(h.problems)}
+	r := &record{span: span{start, start + intervalSeconds}, rows: leadingRows(h.cfg.Rows(reset)), problems: slices.Clone(h.problems), events: slices.Clone(h.events)}
 	peerBytes := h.cfg.Counters(func(name string, c view.HostCounters) {
 		total := Counts{c.Requests, c.Hits + c.Shared, c.ClientErrors, c.Errors, c.Bytes}
 		if before := h.hostsBefore[name]; total != before {
@@ -142,7 +150,8 @@ func (h *History) current(reset bool) *record {
 	}).PeerBytes
 	r.peerBytes = peerBytes - h.peerBytesBefore
 	if reset {
-		h.began, h.peerBytesBefore, h.problems = time.Now(), peerBytes, nil
+		h.began, h.peerBytesBefore, h.problems, h.events = time.Now(), peerBytes, nil, nil
+		clear(h.eventCounts)
 	}
 	return r
 }
@@ -151,7 +160,7 @@ func (h *History) endInterval() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	r := h.current(true)
-	if !h.cfg.Enabled() || (len(r.hosts)+len(r.rows)+len(r.problems) == 0 && r.peerBytes == 0) {
+	if !h.cfg.Enabled() || (len(r.hosts)+len(r.rows)+len(r.problems)+len(r.events) == 0 && r.peerBytes == 0) {
 		return
 	}
 	h.unwritten = append(h.unwritten, r)

@@ -2,6 +2,7 @@ package history
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strings"
 
@@ -25,15 +26,30 @@ type Row struct {
 }
 
 // ranking adds up rows by key.
-type ranking map[string]*Row
+type ranking map[string]*rankedRow
+
+// rankedRow is a sum of rows. Its Why is the one with the highest count.
+type rankedRow struct {
+	Row
+	countByWhy map[string]uint64
+}
 
 func (k ranking) add(r Row) {
-	if sum := k[r.Key]; sum != nil {
-		sum.Count += r.Count
+	sum := k[r.Key]
+	if sum == nil {
+		sum = &rankedRow{Row: Row{Key: strings.Clone(r.Key), Scheme: strings.Clone(r.Scheme)}} // r may point into a buffer
+		k[sum.Key] = sum
+	}
+	if sum.Count += r.Count; r.Why == "" {
 		return
 	}
-	key := strings.Clone(r.Key) // it may point into a buffer
-	k[key] = &Row{key, r.Count, strings.Clone(r.Scheme), strings.Clone(r.Why)}
+	if sum.countByWhy == nil {
+		sum.countByWhy = map[string]uint64{}
+	}
+	why := strings.Clone(r.Why)
+	if sum.countByWhy[why] += r.Count; sum.countByWhy[why] > sum.countByWhy[sum.Why] {
+		sum.Why = why
+	}
 }
 
 // keepFirst returns the n largest rows, and drops the others.
@@ -45,14 +61,15 @@ func (k ranking) keepFirst(n int) []Row {
 	slices.Sort(counts) // much faster than sorting all rows
 	for _, r := range k {
 		if r.Count >= counts[max(0, len(counts)-n)] {
-			rows = append(rows, *r)
+			rows = append(rows, r.Row)
 		}
 	}
 	slices.SortFunc(rows, func(a, b Row) int { return cmp.Or(cmp.Compare(b.Count, a.Count), strings.Compare(a.Key, b.Key)) })
 	rows = rows[:min(n, len(rows))]
+	all := maps.Clone(k)
 	clear(k)
-	for i := range rows {
-		k[rows[i].Key] = &rows[i]
+	for _, r := range rows {
+		k[r.Key] = all[r.Key]
 	}
 	return rows
 }

@@ -42,9 +42,16 @@ func (p Period) Resolve(now time.Time) (since, until time.Time, err error) {
 	return since, until, err
 }
 
-// parseTime reads an age, a date with an optional time, or a time of day: the first that follows after.
+// parseTime reads an age, a word, a date with an optional time, or a time of day: the first that follows after.
 func parseTime(name, text string, now, after time.Time) (time.Time, error) {
-	text = strings.TrimSpace(text)
+	switch text = strings.TrimSpace(text); text {
+	case "now":
+		return now, nil
+	case "today":
+		text = now.Format(time.DateOnly)
+	case "yesterday":
+		text = now.AddDate(0, 0, -1).Format(time.DateOnly)
+	}
 	if age, err := unit.ParseDuration(text); err == nil {
 		return now.Add(-age.Abs()), nil
 	}

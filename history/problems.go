@@ -47,7 +47,6 @@ func (h *History) WatchProblems(ctx context.Context) error {
 // checkProblems records and returns the current problems.
 func (h *History) checkProblems() (current []Problem) {
 	now := utc(h.now().Unix())
-	short := func(text string) string { return view.Printable(fmt.Sprintf("%.400s", text)) }
 	for _, p := range h.cfg.Problems() {
 		current = append(current, Problem{Level: p.Level, What: short(p.What), Detail: short(p.Detail), Since: now, Until: now})
 	}
@@ -55,6 +54,12 @@ func (h *History) checkProblems() (current []Problem) {
 	defer h.mu.Unlock()
 	h.problems = joinProblems(append(h.problems, current...))
 	return current
+}
+
+func short(text string) string { return view.Printable(fmt.Sprintf("%.400s", text)) }
+
+func joinNodes(a, b []string) []string {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
 }
 
 // joinProblems joins the sightings of each problem, and sorts the result by time. Beyond problemsMax it
@@ -75,7 +80,7 @@ func joinProblems(all []Problem) []Problem {
 			sum.Until = p.Until
 		}
 		sum.Ongoing = sum.Ongoing || p.Ongoing
-		sum.Nodes = slices.Compact(slices.Sorted(slices.Values(slices.Concat(sum.Nodes, p.Nodes))))
+		sum.Nodes = joinNodes(sum.Nodes, p.Nodes)
 	}
 	if len(joined) > problemsMax {
 		severity := map[string]int{view.Critical: 2, view.Degraded: 1}

@@ -40,6 +40,7 @@ type answer struct {
 	Series                []Counts
 	Top                   map[string][]Row
 	Problems              []Problem
+	Events                []Event
 }
 
 // answerLocally includes the current interval, and the records that wait for the disk.
@@ -130,7 +131,7 @@ func (s *scan) add(r *record) {
 		}
 	}
 	if len(q.AllowedHosts) == 0 { // these belong to no host
-		if selected.problems = r.problems; q.Host == "" {
+		if selected.problems, selected.events = r.problems, r.events; q.Host == "" {
 			selected.peerBytes = r.peerBytes
 		}
 	}
@@ -150,7 +151,7 @@ func (s *scan) add(r *record) {
 
 func (s *scan) toAnswer(ongoing []Problem) answer {
 	r := s.sum.toRecord()
-	a := answer{Covered: r.span, Hosts: r.hosts, PeerBytes: r.peerBytes, Unreadable: r.unreadable, Series: s.series, Top: map[string][]Row{}, Problems: r.problems}
+	a := answer{Covered: r.span, Hosts: r.hosts, PeerBytes: r.peerBytes, Unreadable: r.unreadable, Series: s.series, Top: map[string][]Row{}, Problems: r.problems, Events: r.events}
 	for name, list := range s.top {
 		a.Top[name] = list.keepFirst(keysPerQuery)
 	}

@@ -60,6 +60,7 @@ type record struct {
 	hosts      []Host
 	peerBytes  uint64
 	problems   []Problem
+	events     []Event
 	rows       []view.IntervalRow
 	unreadable uint64 // damaged records that this one replaces
 }
@@ -88,12 +89,15 @@ func (t *totals) add(r *record) {
 	if t.problems = append(t.problems, r.problems...); len(t.problems) > 4*problemsMax {
 		t.problems = joinProblems(t.problems)
 	}
+	if t.events = append(t.events, r.events...); len(t.events) > 16*eventsMax {
+		t.events = joinEvents(t.events)
+	}
 }
 
 // toRecord returns the sum, with the hosts that sent most first. Do not use t afterwards.
 func (t *totals) toRecord() *record {
 	r := t.record
 	slices.SortFunc(r.hosts, func(a, b Host) int { return cmp.Or(cmp.Compare(b.Bytes, a.Bytes), cmp.Compare(a.Name, b.Name)) })
-	r.problems = joinProblems(r.problems)
+	r.problems, r.events = joinProblems(r.problems), joinEvents(r.events)
 	return &r
 }

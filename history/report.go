@@ -26,8 +26,9 @@ type Report struct {
 	Nodes     []Node           `json:"nodes"`
 	Series    Series           `json:"series"`
 	Top       map[string][]Row `json:"top"`
-	// Problems is nil for a token that is limited to hosts.
+	// Problems and Events are nil for a token that is limited to hosts.
 	Problems []Problem `json:"problems,omitzero"`
+	Events   []Event   `json:"events,omitzero"`
 }
 
 // Series is the traffic in equal steps.
@@ -76,7 +77,7 @@ func (h *History) Report(ctx context.Context, q Query) *Report {
 	report.Since, report.Until, report.Series = utc(sum.Start), utc(sum.End), Series{utc(s.period.Start), s.period.step(), s.series}
 	report.Hosts, report.PeerBytes = append([]Host{}, sum.hosts...), sum.peerBytes
 	if len(q.AllowedHosts) == 0 {
-		report.Problems = sum.problems
+		report.Problems, report.Events = sum.problems, sum.events
 	}
 	for name, list := range s.top {
 		report.Top[name] = list.keepFirst(keysPerReport)
@@ -88,7 +89,10 @@ func (s *scan) addAnswer(node string, a *answer) {
 	for i := range a.Problems {
 		a.Problems[i].Nodes = []string{node}
 	}
-	s.sum.add(&record{span: a.Covered, hosts: a.Hosts, peerBytes: a.PeerBytes, problems: a.Problems})
+	for i := range a.Events {
+		a.Events[i].Nodes = []string{node}
+	}
+	s.sum.add(&record{span: a.Covered, hosts: a.Hosts, peerBytes: a.PeerBytes, problems: a.Problems, events: a.Events})
 	for i := range min(len(s.series), len(a.Series)) {
 		s.series[i].add(a.Series[i])
 	}

@@ -8,6 +8,7 @@ import (
 	"os"
 
 	"edgecdn/config"
+	"edgecdn/history"
 	"edgecdn/internal/machine"
 	"edgecdn/origin"
 	"edgecdn/route"
@@ -99,6 +100,9 @@ func (n *node) apply(next *config.Config) error {
 	n.applySites(next, table)
 	n.routeTable.Store(table)
 	n.notifier.Apply(next.Notify)
+	if next != n.reloader.Current() { // otherwise a failed reload is being undone
+		n.history.AddEvent(history.Reload, "reload of the configuration", "")
+	}
 	return nil
 }
 

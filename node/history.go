@@ -17,6 +17,11 @@ func (n *node) openHistory(cfg *config.Config) {
 		Counters: n.viewCounters, Rows: n.view.IntervalRows, Problems: n.view.OwnProblems, Members: n.viewMembers, Log: n.log,
 		Dial: func(ctx context.Context, node, alpn string) (net.Conn, error) { return n.cluster.Dial(ctx, node, alpn) },
 	})
+	start := "start of version " + n.version
+	if !n.dataDir.crashNoticedAt.IsZero() {
+		start += " after a crash"
+	}
+	n.history.AddEvent(history.Start, start, "") // it is written only if the start succeeds
 }
 
 // serveHistory answers the queries of other nodes until ctx ends.

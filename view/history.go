@@ -92,12 +92,13 @@ type traffic struct {
 
 // Host is the traffic of a configured host in the last ten seconds.
 type Host struct {
-	Name        string  `json:"name"`
-	Rate        float64 `json:"requests_per_second"`
-	HitRatio    float64 `json:"hit_ratio"`
-	SharedRatio float64 `json:"shared_ratio"`
-	ErrorRate   float64 `json:"errors_per_second"`
-	ByteRate    float64 `json:"bytes_per_second"`
+	Name            string  `json:"name"`
+	Rate            float64 `json:"requests_per_second"`
+	HitRatio        float64 `json:"hit_ratio"`
+	SharedRatio     float64 `json:"shared_ratio"`
+	ErrorRate       float64 `json:"errors_per_second"`
+	ClientErrorRate float64 `json:"client_errors_per_second"`
+	ByteRate        float64 `json:"bytes_per_second"`
 }
 
 func (h *history) traffic() *traffic {
@@ -124,7 +125,7 @@ func (h *history) traffic() *traffic {
 		from, to := past.rateWindowTotals(h.uptimeSeconds)
 		if requests := to.Requests - from.Requests; name != "" {
 			t.Hosts = append(t.Hosts, Host{name, ratio(requests, span), ratio(to.Hits-from.Hits, requests), ratio(to.Shared-from.Shared, requests),
-				ratio(to.Errors-from.Errors, span), ratio(to.Bytes-from.Bytes, span)})
+				ratio(to.Errors-from.Errors, span), ratio(to.ClientErrors-from.ClientErrors, span), ratio(to.Bytes-from.Bytes, span)})
 		}
 	}
 	t.Hosts = mergeHosts(t.Hosts)
@@ -136,6 +137,7 @@ func mergeHosts(hosts []Host) []Host {
 	hosts = mergeBy(hosts, func(h *Host) string { return h.Name }, func(sum, h *Host) {
 		sum.SharedRatio = mean(sum.SharedRatio, sum.Rate, h.SharedRatio, h.Rate)
 		sum.HitRatio = mean(sum.HitRatio, sum.Rate, h.HitRatio, h.Rate)
+		sum.ClientErrorRate += h.ClientErrorRate
 		sum.Rate, sum.ErrorRate, sum.ByteRate = sum.Rate+h.Rate, sum.ErrorRate+h.ErrorRate, sum.ByteRate+h.ByteRate
 	})
 	slices.SortFunc(hosts, func(a, b Host) int { return cmp.Or(cmp.Compare(b.Rate, a.Rate), cmp.Compare(a.Name, b.Name)) })

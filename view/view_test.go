@@ -26,6 +26,7 @@ import (
 type testNode struct {
 	*View
 	hits, requests atomic.Uint64
+	starting       atomic.Bool
 	problems       []Problem
 	configDigest   string
 	stop           context.CancelFunc
@@ -56,6 +57,7 @@ func runInCluster(t *testing.T, test func(t *testing.T, a, b, c *testNode)) {
 				State:         func() (State, []Endpoint) { return State{}, []Endpoint{{Origin: "web", Nodes: 1, Requests: 2}} },
 				HostsVersion:  func() HostsVersion { return HostsVersion{Digest: n.configDigest} },
 				Fingerprint:   func(digest string) string { return "hash of " + digest },
+				Operations:    func() Operations { return Operations{Notifies: true, Starting: n.starting.Load()} },
 				Problems:      func() []Problem { return n.problems },
 			})
 			wg.Go(func() { n.Run(ctx) })
@@ -109,7 +111,7 @@ func TestOverviewAddsUpAllNodes(t *testing.T) {
 			checkEqual(t, "bytes to peers", o.Nodes[2].PeerByteRate, 14)
 			checkEqual(t, "plot", o.Series["hit"], slices.Repeat([]uint64{3}, historySeconds))
 			checkEqual(t, "figures", []float64{o.Rate, o.ByteRate, o.HitRatio, o.ByteHitRatio, o.HitLatency.P50}, []float64{4, 400, .75, .75, 2})
-			checkEqual(t, "hosts", o.Hosts, []Host{{"a.test", 4, .75, 0, 0, 400}})
+			checkEqual(t, "hosts", o.Hosts, []Host{{"a.test", 4, .75, 0, 0, 0, 400}})
 			checkEqual(t, "endpoints", o.Endpoints, []Endpoint{{Origin: "web", Nodes: 3, Requests: 6}})
 			checkEqual(t, "lists that nobody asked for", len(o.Top), 0)
 		}
@@ -131,6 +133,17 @@ func TestProblemsAreMergedWorstFirst(t *testing.T) {
 			{Level: Critical, What: "down", Since: since, Nodes: []string{"b", "c"}, Where: "on b, c"},
 			{Level: Warning, What: "soon", Nodes: []string{"a"}, Where: "on a"},
 		})
+	})
+}
+
+func TestNodesDoNotRelyOnAStartingNotifier(t *testing.T) {
+	runInCluster(t, func(t *testing.T, a, b, c *testNode) {
+		notifiers := func() []bool {
+			return []bool{a.IsNotifier(t.Context()), b.IsNotifier(t.Context()), c.IsNotifier(t.Context())}
+		}
+		checkEqual(t, "notifiers", notifiers(), []bool{true, false, false})
+		a.starting.Store(true)
+		checkEqual(t, "notifiers while a starts", notifiers(), []bool{true, true, false})
 	})
 }
 

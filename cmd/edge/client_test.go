@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"edgecdn/admin"
+	"edgecdn/history"
 	"edgecdn/node"
 	"edgecdn/view"
 )
@@ -47,6 +48,9 @@ func startAdmin(t *testing.T) *adminNode {
 		Reload:  func(context.Context) error { return n.reloadErr },
 		Samples: func(func(admin.Sample)) {},
 		Purges:  func() admin.Purges { return n.purges },
+
+		AddEvent:     func(history.EventKind, string, string) {},
+		WithoutToken: strings.Clone,
 	}, slog.New(slog.DiscardHandler))
 	if err == nil {
 		err = s.Listen()

@@ -21,7 +21,7 @@ const pastHostsShownMax = 10
 
 // periodFlags select a part of the history.
 type periodFlags struct {
-	Since string `placeholder:"TIME" help:"Show the history from this time, such as 12h, 7d, 02:00 or '2026-12-24 02:00'."`
+	Since string `placeholder:"TIME" help:"Show the history from this time, such as 12h, 7d, yesterday, 02:00 or '2026-12-24 02:00'."`
 	Until string `placeholder:"TIME" help:"With --since, the end of the period. Default: now."`
 }
 
@@ -101,6 +101,9 @@ func (c tableWriter) printCounts(name string, n history.Counts, more ...string) 
 func (c *topCmd) showPast(stdout io.Writer) error {
 	q := pastQuery{periodFlags: c.periodFlags, zone: time.Local, params: url.Values{"lists": {c.By}, "host": {c.Host}}, asJSON: c.JSON}
 	return q.run(c.nodeFlags, stdout, func(r *history.Report) error {
+		if c.Host != "" && len(r.Hosts)+len(r.Top[c.By]) == 0 {
+			printError(fmt.Sprintf("no traffic for %q in this period", c.Host))
+		}
 		w := newTableWriter(stdout)
 		w.printRow(fmt.Sprintf("%s  %s, %s, %s", periodOf(r), pluralize(int64(r.Requests), "request"), formatBytes(int64(r.Bytes)), pluralize(int64(r.ServerErrors), "error")))
 		w.printRow()
@@ -115,7 +118,7 @@ func (c *topCmd) showPast(stdout io.Writer) error {
 			if c.ranksBytes() {
 				amount = formatBytes(int64(row.Count))
 			}
-			w.printRow(amount, shorten(row.Key, 160), row.Why)
+			w.printRow(amount, c.keyText(row.Key, 160), row.Why)
 		}
 		if time.Since(r.Since) > 7*24*time.Hour+time.Hour {
 			w.printRow("top lists cover only the last seven to eight days")
@@ -141,8 +144,19 @@ func (c *statusCmd) showPast(stdout io.Writer) error {
 			if p.Ongoing {
 				until = "ongoing"
 			}
-			w.printRow(strings.ToUpper(p.Level), p.Since.Local().Format(time.DateTime), until, joinNonEmpty(": ", p.What, p.Detail)+" (on "+strings.Join(p.Nodes, ", ")+")")
+			w.printRow(strings.ToUpper(p.Level), p.Since.Local().Format(time.DateTime), until, describePast(p.What, p.Detail, p.Nodes))
+		}
+		if len(r.Events) > 0 {
+			w.printRow()
+			w.printRow("TIME", "EVENT")
+		}
+		for _, e := range r.Events {
+			w.printRow(e.Time.Local().Format(time.DateTime), describePast(e.What, e.Detail, e.Nodes))
 		}
 		return w.Flush()
 	})
+}
+
+func describePast(what, detail string, nodes []string) string {
+	return joinNonEmpty(": ", what, detail) + " (on " + strings.Join(nodes, ", ") + ")"
 }
