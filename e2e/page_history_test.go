@@ -35,6 +35,7 @@ func TestPageHistory(t *testing.T) {
 	p.focusAndPressEnter("#ranges [href$='24h']")
 	p.await("$('#past-requests path.failed')?.getBBox().height > 10")
 	p.awaitText("#past", "Origin dead is down")
+	p.awaitText("[aria-label=Events]", "Start of version")
 
 	for _, width := range []int64{1440, 390} {
 		p.must(nil, chromedp.Do(p.ctx, chromedp.EmulateViewport(width, 1400)))

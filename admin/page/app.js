@@ -271,7 +271,7 @@ function drawMap(o) {
 
 function drawProblems({ problems }) {
   const shapes = { critical: "M1 1H11V11H1Z", degraded: "M6 1a5 5 0 1 0 .01 0Z", warning: "M6 1 11.5 11H.5Z" };
-  const items = problems.map((p) => make("li", {},
+  const items = problems.map((p) => make("li", { class: p.level },
     make("svg", { viewBox: "0 0 12 12", class: p.level === "warning" ? "warn" : "bad", role: "img", "aria-label": p.level }, make("path", { d: shapes[p.level], fill: "currentColor" })),
     link(p.area, {}, capital(p.what)), span("more", some(" ", p.detail, p.where && `(${p.where})`)), span("quiet", p.since && "for " + seconds(age(p.since)))));
   show("problems", items.length ? make("ul", {}, items) : current === "now" && make("p", { class: "card quiet" }, "No problems."));
@@ -296,9 +296,9 @@ function drawNow(o) {
     o.nodes.map((n) => [link("nodes", {}, n.name), nodeState(n), ...n.state
       ? [short(n.requests_per_second), spark(n.series), percent(fromCache(n)), bytes(n.bytes_per_second), bytes(n.peer_bytes_per_second), gauge(n.state.memory), gauge(n.state.disk), percent(n.cpu)] : []])));
   showList("missed", may("requests") ? fetchList(o) : [heading("Most fetched from origins"), quiet(capital(me.missing.requests) + ".")]);
-  showList("hosts", titled("Hosts", "", ["Host|url", "Requests/s", "Hit ratio", "Errors/s|wide", "Sent/s|wide"],
+  showList("hosts", titled("Hosts", "", ["Host|url", "Requests/s", "Hit ratio", "4xx/s|wide", "5xx/s|wide", "Sent/s|wide"],
     o.hosts.map((h) => [link("requests", { host: h.name }, h.name), short(h.requests_per_second), ...h.requests_per_second
-      ? [percent(fromCache(h)), h.errors_per_second ? short(h.errors_per_second) : "–", bytes(h.bytes_per_second)] : []])));
+      ? [percent(fromCache(h)), ...[h.client_errors_per_second, h.errors_per_second].map((rate) => rate ? short(rate) : "–"), bytes(h.bytes_per_second)] : []])));
   show("origin-summary", o.endpoints.length > 0 && titled("Origins", "", ["Origin", "Endpoint|url", "State|l", "Requests|wide", "Failed|wide", "Latency"],
     o.endpoints.map((e, i) => [e.origin === o.endpoints[i - 1]?.origin ? "" : link("origins", {}, e.origin), e.address, endpointState(e), ...endpointFigures(e)])));
 }
@@ -313,7 +313,7 @@ const endpointFigures = (e) => [whole(e.requests), e.failures ? whole(e.failures
 
 // ---- History
 
-const ranges = { "24h": "24 hours", "7d": "7 days", month: "This month" };
+const ranges = { "3h": "3 hours", "24h": "24 hours", "7d": "7 days", month: "This month" };
 // Each list is its name, title, column and width.
 const pastLists = [["requests", "Most requested", "URL", "w7"], ["clients", "Clients", "Address", "w5"], ["bytes", "Most bytes", "URL", "w7"], ["client-bytes", "Clients by bytes", "Address", "w5"],
   ["errors", "Most errors", "URL", "w7"], ["agents", "User agents", "User agent", "w5"], ["fetches", "Most fetched from origins", "URL", "w7"], ["referrers", "Referrers", "Referrer", "w5"]];
@@ -412,12 +412,16 @@ for (const [id, quantity] of Object.entries(pastPlots)) {
 }
 
 function drawPast(r, lists) {
-  const { params } = past, section = (c, ...args) => make("section", { class: c }, titled(...args)), hostsMax = 50;
+  const { params } = past, section = (c, ...args) => make("section", { class: c }, titled(...args)), hostsMax = 50, rowsMax = 20;
   const figure = (name, value) => make("div", {}, make("dt", {}, name), make("dd", {}, value)), hitRatio = (c) => c.requests ? percent(c.hits / c.requests) : "–";
-  const problems = (r.problems ?? []).toReversed().map((p) => [[span(p.level === "warning" ? "warn" : "bad", capital(p.what)), " ", span("quiet", some(" ", p.detail, `(on ${p.nodes.join(", ")})`)), onPhone(period(p.since, p.until))],
+  const about = (p) => span("quiet", some(" ", p.detail, `(on ${p.nodes.join(", ")})`));
+  const leading = (title, columns, rows) => section("w6", title, rows.length > rowsMax && `${rowsMax} of ${whole(rows.length)}; edge status --since lists all`, columns, rows.slice(0, rowsMax), "None in this period.");
+  const events = (r.events ?? []).toReversed().map((e) => [[capital(e.what), " ", about(e)], `${date(e.time)} ${minute(e.time)}`]);
+  // The names of levels sort by severity.
+  const problems = (r.problems ?? []).toReversed().sort((a, b) => a.level.localeCompare(b.level)).map((p) => [[make(p.level === "critical" ? "b" : "span", { class: p.level === "warning" ? "warn" : "bad" }, capital(p.what)), " ", about(p), onPhone(p.level + ", " + period(p.since, p.until))],
     p.level, period(p.since, p.until), p.ongoing ? "ongoing" : seconds(Math.max(10, age(p.since) - age(p.until)))]);
-  const list = ([name, title, column, width]) => section(width, title, "", [column + "|url", "Total", .../errors|fetches/.test(name) ? ["Why|wide l why"] : column === "Address" && may("measures") ? ["Action"] : []],
-    r.top[name].slice(0, 10).map((row) => [row.scheme ? pathLink(row) : make("span", { title: row.key }, row.key), (/bytes/.test(name) ? bytes : whole)(row.count), column === "Address" ? blockLink(row.key) : row.why]), "None.");
+  const list = ([name, title, column, width]) => section(width, title, "", [keyColumn(column), "Total", .../errors|fetches/.test(name) ? ["Why|wide l why"] : actionColumn(column)],
+    r.top[name].slice(0, 10).map((row) => [row.scheme ? pathLink(row) : make("span", { title: row.key }, row.key), (/bytes/.test(name) ? bytes : whole)(row.count), row.why ?? blockAction(column, row.key)]), "None.");
   show("past",
     make("section", {}, make("h2", {}, some(", ", params.host, period(r.since, r.until)),
       make("small", {}, params.since ? link("history", { range: params.range, host: params.host }, "Clear the selection") : "Click a spike, or drag across a chart, to see what caused it."),
@@ -425,11 +429,11 @@ function drawPast(r, lists) {
     make("dl", { class: "figures" }, figure("Requests", whole(r.requests)), figure("Hit ratio", hitRatio(r)), figure("Client errors", whole(r.status_4xx)), figure("Server errors", whole(r.status_5xx)),
       figure("Sent", bytes(r.bytes)), r.peer_bytes > 0 && figure("Sent to peers", bytes(r.peer_bytes))),
     r.nodes.filter((n) => n.missing || n.unreadable_records).map((n) => make("p", { class: "warn" }, `Node ${n.name} is ${n.missing ? "not included: " + n.missing : "incomplete: " + count(n.unreadable_records, "unreadable record")}.`))),
-    r.problems && section("past-problems", "Problems", "", ["Problem|wrap grow", "Level|wide l", "When|wide l", "Lasted"], problems, "None in this period."),
+    r.problems && make("div", { class: "grid" }, leading("Problems", ["Problem|wrap grow", "Level|wide l", "When|wide l", "Lasted"], problems), leading("Events", ["Event|wrap grow", "When"], events)),
     !lists ? quiet(`No top lists, because ${me.missing.requests}.`) : age(r.since) > 7.1 * 86400 && quiet("Top lists cover only the last seven to eight days. Earlier days have one total each."),
     make("div", { class: "grid" }, lists && pastLists.map(list),
-      section("w7", "Hosts", r.hosts.length > hostsMax && `${hostsMax} of ${whole(r.hosts.length)}; edge usage lists all`, ["Host|url", "Requests", "Hit ratio|wide", "5xx|wide", "Sent"],
-        r.hosts.slice(0, hostsMax).map((h) => [h.name ? link("history", { ...params, host: h.name }, h.name) : "(unknown hosts)", whole(h.requests), hitRatio(h), whole(h.status_5xx), bytes(h.bytes)]), "None."),
+      section("w7", "Hosts", r.hosts.length > hostsMax && `${hostsMax} of ${whole(r.hosts.length)}; edge usage lists all`, ["Host|url", "Requests", "Hit ratio|wide", "4xx|wide", "5xx|wide", "Sent"],
+        r.hosts.slice(0, hostsMax).map((h) => [h.name ? link("history", { ...params, host: h.name }, h.name) : "(unknown hosts)", whole(h.requests), hitRatio(h), whole(h.status_4xx), whole(h.status_5xx), bytes(h.bytes)]), "None."),
       section("w5", "Nodes", "", ["Node|url", "Requests", "Sent", "To peers"], r.nodes.map((n) => [n.name, ...n.missing ? [] : [whole(n.requests), bytes(n.bytes), n.peer_bytes ? bytes(n.peer_bytes) : "–"]]))));
 }
 
@@ -440,16 +444,24 @@ const pathLink = (r) => [link("url", { url: `${r.scheme}://${r.key}` }, r.key), 
 const fetchList = (o) => titled("Most fetched from origins", "and why", ["URL|url", "Per minute", "Hit ratio|wide", "Why|wide l why", "Duration|wide"],
   topRows(o, "fetches").map((r) => [pathLink(r), short(r.per_minute), percent(fromCache(r)), r.why, millis(r.fetch_ms)]), "No recent fetches.");
 
+// User agents wrap, because crawlers put their name last.
+const keyColumn = (column) => column + (column === "User agent" ? "|wrap grow" : "|url");
+const blockFields = { Address: "client", "User agent": "agent" };
+const actionColumn = (column) => blockFields[column] && may("measures") ? ["Action"] : [];
+const blockAction = (column, key) => blockFields[column] && blockLink(key, blockFields[column]);
+
 function drawTop(o) {
   const section = (c, content) => make("section", { class: c }, content);
-  const plain = (title, column, list) => titled(title, "", [column + "|url", "Per minute"], topRows(o, list).map((r) => [make("span", { title: r.key }, r.key), short(r.per_minute)]), "None.");
+  const plain = (title, column, list, format = short) => titled(title, "", [keyColumn(column), "Per minute", ...actionColumn(column)],
+    topRows(o, list).map((r) => [make("span", { title: r.key }, r.key), format(r.per_minute), blockAction(column, r.key)]), "None.");
   const paths = (title, list, format) => titled(title, "", ["URL|url", "Per minute", "Hit ratio|wide"], topRows(o, list).map((r) => [pathLink(r), format(r.per_minute), percent(fromCache(r))]), "None.");
   showList("top",
     section("w7", fetchList(o)), section("w5", plain("Reasons for origin fetches", "Reason", "reasons")),
     section("w7", paths("Most requested", "requests", short)), section("w5", paths("Most bytes", "bytes", bytes)),
     section("w7", titled("Most errors", "", ["URL|url", "Per minute", "Why|wide l why"], topRows(o, "errors").map((r) => [pathLink(r), short(r.per_minute), r.why]), "None.")),
-    section("w5", titled("Clients", "", ["Address|url", "Per minute", ...may("measures") ? ["Action"] : []], topRows(o, "clients").map((r) => [r.key, short(r.per_minute), blockLink(r.key)]), "None.")),
-    section("w7", plain("User agents", "User agent", "agents")), section("w5", plain("Referrers", "Referrer", "referrers")));
+    section("w5", plain("Clients", "Address", "clients")),
+    section("w7", plain("User agents", "User agent", "agents")), section("w5", plain("Clients by bytes", "Address", "client-bytes", bytes)),
+    section("w7", plain("Referrers", "Referrer", "referrers")));
 }
 
 const tailRows = 15;
@@ -564,7 +576,8 @@ function drawReceipt(r) {
 // ---- Measures
 
 const measureText = (m) => some(" ", capital(m.kind), m.client, m.agent && `agent "${m.agent}"`, "on", m.host ?? "all hosts", m.except && "except for " + m.except);
-const blockLink = (client) => client && may("measures") ? make("a", { href: "#measures?" + query({ client }), "aria-label": "Block " + client }, "Block") : "";
+// A client chooses its user agent, and with a * in it would choose who else is blocked.
+const blockLink = (value, field = "client") => value && !value.includes("*") && may("measures") ? make("a", { href: "#measures?" + query({ [field]: value }), "aria-label": "Block " + value }, "Block") : "";
 
 function drawInForce({ measures = [] }) {
   const first = measures.find((m) => m.kind !== "block") ?? measures[0];
@@ -579,13 +592,13 @@ function measureFormChanged() {
 }
 at("measure-form").oninput = measureFormChanged;
 
-function enterMeasures({ client = "" }, resumed) {
+function enterMeasures({ client = "", agent = "" }, resumed) {
   const form = at("measure-form");
   form.hidden = !may("measures");
   if (form.hidden) report(new Error(me.missing.measures));
   if (!resumed) {
     form.reset();
-    form.elements.client.value = client;
+    [form.elements.client.value, form.elements.agent.value] = [client, agent];
     measureFormChanged();
   }
   repeat(async (signal) => showList("measure-list", measureTable(await api("measures", undefined, signal))));
@@ -598,7 +611,8 @@ function measureTable({ measures, missing }) {
 }
 
 async function orderMeasure(order) {
-  if (confirm(`${order.end ? "End" : "Apply for " + order.for}: ${measureText(order)}?`)) show("measure-list", measureTable(await api("measures", order)));
+  const note = !order.end && order.agent?.includes("*") === false ? `\nOnly exactly this user agent is blocked. To block all that contain it, use *${order.agent}*.` : "";
+  if (confirm(`${order.end ? "End" : "Apply for " + order.for}: ${measureText(order)}?${note}`)) show("measure-list", measureTable(await api("measures", order)));
 }
 
 // ---- Origins and Nodes
@@ -729,7 +743,7 @@ function drawLocation(l) {
 // A screen needs a scope, wants parts of the overview, draws it, and may start requests on entry.
 const screens = {
   now: { scope: "read", wants: () => ({ lists: may("requests") && "fetches" }), draw: drawNow },
-  requests: { scope: "requests", wants: ({ host }) => ({ host, lists: "fetches,requests,bytes,errors,reasons,clients,agents,referrers" }), draw: drawTop, enter: followTail },
+  requests: { scope: "requests", wants: ({ host }) => ({ host, lists: "fetches,requests,bytes,errors,reasons,clients,client-bytes,agents,referrers" }), draw: drawTop, enter: followTail },
   history: { enter: enterHistory },
   url: { scope: "read", enter: explain },
   purge: { enter: enterPurge },
