@@ -132,9 +132,9 @@ func TestPrometheusRules(t *testing.T) {
 // docs/reference/metrics.md, which another test keeps in sync with the code.
 func TestMonitoringUsesExportedMetrics(t *testing.T) {
 	exported := map[string]bool{}
-	for _, m := range regexp.MustCompile("(?m)^\\| `(edge_[a-z0-9_]+)` \\| (\\w+) ").FindAllStringSubmatch(readText(t, "../docs/reference/metrics.md"), -1) {
+	for _, m := range regexp.MustCompile("(?m)^\\| `(edge_[a-z0-9_]+)\\S* \\| (Histogram\\.)?").FindAllStringSubmatch(readText(t, "../docs/reference/metrics.md"), -1) {
 		exported[m[1]] = true
-		if m[2] == "histogram" {
+		if m[2] != "" {
 			exported[m[1]+"_bucket"], exported[m[1]+"_sum"], exported[m[1]+"_count"] = true, true, true
 		}
 	}

@@ -20,8 +20,8 @@ var update = flag.Bool("update", false, "rewrite the tables of docs/reference/me
 const metricsReference = "../docs/reference/metrics.md"
 
 var (
-	metricTable = regexp.MustCompile("(?m)(^\\| `edge_\\w+` \\|.*\n)+")
-	metricRow   = regexp.MustCompile("(?m)^\\| `(edge_\\w+)` \\|")
+	metricTable = regexp.MustCompile("(?m)(^\\| `edge_\\w+[`{].*\n)+")
+	metricRow   = regexp.MustCompile("(?m)^\\| `(edge_\\w+)")
 )
 
 // checkMetricsReference compares the reference with a scrape, after rewriting it if -update is set. It
@@ -43,22 +43,29 @@ func checkMetricsReference(t *testing.T, scrape string) string {
 	return want
 }
 
-// metricRows returns the table row of each metric in a scrape.
+// metricRows returns the table row of each metric in a scrape. A row names the type only of a histogram:
+// the linter in TestMetricsAreDocumented ensures that counters, and only they, end in _total.
 func metricRows(scrape string) map[string]string {
 	labels := map[string][]string{}
 	labelName := regexp.MustCompile(`(\w+)="`)
 	for _, series := range regexp.MustCompile(`(?m)^(edge_\w+?)(?:_bucket)?\{(.*)\} `).FindAllStringSubmatch(scrape, -1) {
 		for _, label := range labelName.FindAllStringSubmatch(series[2], -1) {
 			if label[1] != "le" {
-				labels[series[1]] = append(labels[series[1]], "`"+label[1]+"`")
+				labels[series[1]] = append(labels[series[1]], label[1])
 			}
 		}
 	}
 	rows := map[string]string{}
 	for _, m := range regexp.MustCompile(`(?m)^# HELP (edge_\w+) (.*)\n# TYPE \w+ (\w+)$`).FindAllStringSubmatch(scrape, -1) {
 		name, help, kind := m[1], m[2], m[3]
-		slices.Sort(labels[name])
-		rows[name] = fmt.Sprintf("| `%s` | %s | %s | %s |\n", name, kind, strings.Join(slices.Compact(labels[name]), ", "), help)
+		series := name
+		if names := slices.Compact(slices.Sorted(slices.Values(labels[name]))); len(names) > 0 {
+			series += "{" + strings.Join(names, ",") + "}"
+		}
+		if kind == "histogram" {
+			help = "Histogram. " + help
+		}
+		rows[name] = fmt.Sprintf("| `%s` | %s |\n", series, help)
 	}
 	return rows
 }
@@ -86,16 +93,16 @@ func withMetricRows(document string, rows map[string]string) string {
 }
 
 func TestNewMetricGetsARow(t *testing.T) {
-	const document = "| `edge_a_x` | gauge |  | Old. |\n| `edge_a_gone` | gauge |  | Gone. |\n\nText.\n\n| `edge_b_y` | gauge |  | Y. |\n"
+	const document = "| `edge_a_x{old}` | Old. |\n| `edge_a_gone` | Gone. |\n\nText.\n\n| `edge_b_y` | Y. |\n"
 	const scrape = `# HELP edge_a_x X.
 # TYPE edge_a_x gauge
 # HELP edge_b_y Y.
-# TYPE edge_b_y gauge
+# TYPE edge_b_y histogram
 # HELP edge_b_new_total New.
 # TYPE edge_b_new_total counter
 edge_b_new_total{z="1",k="2"} 0
 `
-	const want = "| `edge_a_x` | gauge |  | X. |\n\nText.\n\n| `edge_b_new_total` | counter | `k`, `z` | New. |\n| `edge_b_y` | gauge |  | Y. |\n"
+	const want = "| `edge_a_x` | X. |\n\nText.\n\n| `edge_b_new_total{k,z}` | New. |\n| `edge_b_y` | Histogram. Y. |\n"
 	if diff := cmp.Diff(want, withMetricRows(document, metricRows(scrape))); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
