@@ -3,6 +3,7 @@ package e2e
 // Tests of docs/guides/deploy.md, with its own configurations and commands.
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/base64"
@@ -50,14 +51,15 @@ func TestDeployGuideKeepsOldScripts(t *testing.T) {
 	wantAll(t, n.publish(t, 0, siteDir(t, "a.js", "a whole site")), "no top-level index.html")
 }
 
-// nextTTL is the TTL that the example forces, and nextPatience adds time for a browser to load a page.
-const nextTTL, nextPatience = 10 * time.Second, 15 * time.Second
+// nextTTL is the TTL that the example forces.
+const nextTTL = 10 * time.Second
 
 // nextSite is testdata/npm/nextjs behind two nodes, which a load balancer uses in turn.
 type nextSite struct {
 	cdn      *siteCDN
 	balancer *httptest.Server
-	address  string // of next start
+	onlyNode atomic.Pointer[member] // if set, the balancer uses no other
+	address  string                 // of next start
 	server   *process
 }
 
@@ -91,11 +93,9 @@ func TestSoakNextJS(t *testing.T) {
 	})
 	t.Run("an edit shows within the TTL", func(t *testing.T) { s.testEdit(t, guest, second) })
 	t.Run("a purge by prefix shows an edit at once", func(t *testing.T) {
-		s.edit(t, "third", guest, "news: second")
+		s.edit(t, guest, "second", "third")
 		s.cdn.nodes[0].runScript(t, 0, "cd "+second+"\n"+guide.take(t, "deploy.md", "purge --prefix"))
-		if byLink, byAddress := guest.newsByLink(t), guest.headingAt(t, "/news"); byLink != "news: third" || byAddress != byLink {
-			t.Errorf("%q by link and %q by address, want news: third", byLink, byAddress)
-		}
+		s.wantNews(t, guest, "third")
 	})
 	t.Run("members and guests", func(t *testing.T) { testNextMember(t, tab, guest) })
 	for _, n := range s.cdn.nodes {
@@ -115,20 +115,32 @@ func (s *nextSite) testEdit(t *testing.T, guest nextVisitor, project string) {
 			t.Errorf("%s: Cache-Status is %q, want it stored for at most %v", path, status, nextTTL)
 		}
 	}
-	s.edit(t, "second", guest, "news: first")
-	edited := time.Now()
-	eventuallyWithin(t, nextPatience, "a link shows the edit", func() bool { return guest.newsByLink(t) == "news: second" })
-	t.Logf("a link showed the edit after %v", time.Since(edited))
-	for path, want := range map[string]string{"/news": "news: second", "/posts/second": "post: second", "/posts/latest": "post: second"} {
-		eventuallyWithin(t, nextPatience-time.Since(edited), path+" shows the edit", func() bool { return guest.headingAt(t, path) == want })
+	s.edit(t, guest, "first", "second")
+	for edited := time.Now(); time.Since(edited) < nextTTL+time.Second; {
+		guest.newsByLink(t)
 	}
+	s.wantNews(t, guest, "second")
+	guest.wantAt(t, "/posts/second", "post: second")
+	guest.wantAt(t, "/posts/latest", "post: second")
 }
 
-// edit lets the visitor read the old news both ways, so that they are cached, and then changes them.
-func (s *nextSite) edit(t *testing.T, news string, v nextVisitor, old string) {
+// edit lets the visitor read the old news, so that both nodes have them, and then changes them.
+func (s *nextSite) edit(t *testing.T, v nextVisitor, old, news string) {
 	t.Helper()
-	eventuallyWithin(t, 2*nextPatience, "the visitor reads "+old, func() bool { return v.newsByLink(t) == old && v.headingAt(t, "/news") == old })
+	s.wantNews(t, v, old)
 	v.wantFetch(t, `"/api/edit", {method: "POST", body: "`+news+`"}`, "saved")
+}
+
+// wantNews checks the news that each node shows, by link and by address.
+func (s *nextSite) wantNews(t *testing.T, v nextVisitor, news string) {
+	t.Helper()
+	defer s.onlyNode.Store(nil)
+	for _, n := range s.cdn.nodes {
+		s.onlyNode.Store(n)
+		if byLink, byAddress := v.newsByLink(t), v.headingAt(t, "/news"); byLink != "news: "+news || byAddress != byLink {
+			t.Errorf("node %s shows %q by link and %q by address, want news: %s", n.name, byLink, byAddress, news)
+		}
+	}
 }
 
 func testNextMember(t *testing.T, member, guest nextVisitor) {
@@ -173,7 +185,7 @@ func startNextSite(t *testing.T) *nextSite {
 	s.cdn.awaitMembership(t)
 	var turn atomic.Int64
 	s.balancer = httptest.NewTLSServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
-		r.Out.URL.Scheme, r.Out.URL.Host = "http", s.cdn.nodes[turn.Add(1)%2].http
+		r.Out.URL.Scheme, r.Out.URL.Host = "http", cmp.Or(s.onlyNode.Load(), s.cdn.nodes[turn.Add(1)%2]).http
 	}})
 	t.Cleanup(s.balancer.Close)
 	return s

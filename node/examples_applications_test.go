@@ -81,3 +81,15 @@ func TestNextJSExample(t *testing.T) {
 		"GET /_next/static/a.js | Cookie: session=ann | X-Say: Cache-Control: max-age=31536000 > 200 | unseen cookie",
 		"GET /_next/static/a.js | Cookie: session=bob > 200"+wantCacheHit)
 }
+
+// The rule of docs/guides/deploy.md for an origin that marks a missing script immutable.
+func TestImmutable404IsNotKept(t *testing.T) {
+	const get = "GET /a.js | X-Say: status: 404; Cache-Control: public, max-age=31536000, immutable"
+	startRuleSite(t, `origins: {web: {url: "WEB"}}
+hosts:
+  - names: [a.test]
+    origin: published
+    fallback: {statuses: [404], origins: [web]}
+    cache: {freshness: [{cache_control: "max-age=31536000, immutable"}, {status: [404], lifetime: 0s, force: true, cache_control: no-store}]}`).
+		expect("a.test", get+" > 404 | Cache-Control: no-store", "GET /a.js > 200 | Cache-Control: max-age=31536000, immutable")
+}
