@@ -24,7 +24,7 @@ SOAKTIME ?= 10m
 MUTATE ?= access access/htpasswd access/signedurl cache/cachekey cache/policy cache/purged dictionary measure message origin/files publish/rules purge/forms
 
 .DEFAULT_GOAL := help
-.PHONY: help build dist package image release install run quick test test-full test-kubernetes soak check check-basic check-shell check-idle check-modules unit race e2e e2e-listed bench bench-short bench-hitratio bench-store fuzz mutate setup setup-full deploy-test clean
+.PHONY: help build dist package image release install run quick test test-full test-kubernetes simulate soak check check-basic check-shell check-idle check-modules unit race e2e e2e-listed bench bench-short bench-hitratio bench-store fuzz mutate setup setup-full deploy-test clean
 
 help: ## print this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -71,16 +71,21 @@ test: setup ## set up, check the style, run unit and end-to-end tests
 # .ci/run sets EDGE_FULL_LIST to a file, in which make test lists the end-to-end tests that
 # EDGE_FULL changes. make test-full then omits everything that make test has done.
 test-full: export EDGE_FULL = 1
-test-full: setup setup-full $(if $(EDGE_FULL_LIST),,check) check-modules race deploy-test test-kubernetes $(if $(EDGE_FULL_LIST),e2e-listed,e2e) ## like test, plus the race detector and the slow tests
+test-full: setup setup-full $(if $(EDGE_FULL_LIST),,check) check-modules race simulate deploy-test test-kubernetes $(if $(EDGE_FULL_LIST),e2e-listed,e2e) ## like test, plus the race detector and the slow tests
 
 test-kubernetes: ## run docs/guides/kubernetes.md on a real cluster of three nodes; needs root, cgroup v1 and micromamba
 	@tools/setup.sh kubernetes
 	cd deploy/test && $(GOTEST) -count=1 -timeout 30m -v ./kubernetes
 
+# make test runs the seeds 1 to 10.
+simulate: ## run three whole nodes in simulated time, with SEEDS (default 20) seeds from SEED (default 11)
+	EDGE_SEED=$(or $(SEED),11) EDGE_SEEDS=$(or $(SEEDS),20) $(GOTEST) -count=1 -timeout 0 -v -run '^TestSimulation$$' ./node
+
 soak: export EDGE_SOAK = $(SOAKTIME)
 soak: setup build ## long kill, flood and endurance runs, SOAKTIME each (default 10m)
 	$(GO) test -count=1 -timeout 120m -run '^TestSoak' -v ./...
 	EDGE_TEST_SEED=random $(GOTEST) -count=5 -timeout 120m -skip '^TestSoak' ./cache/... ./dnsgeo/... ./pool ./purge ./server/h2
+	@$(MAKE) --no-print-directory simulate SEED=$$(date +%s) SEEDS=1000
 
 bench: build ## measure CPU per request beside nginx and write docs/performance.md; BENCH="-topics miss,pass" for some tables
 	@tools/setup.sh bench
@@ -139,11 +144,11 @@ check-idle:
 unit:
 	@packages=$$($(GO) list ./... | grep -v '/e2e$$') && $(GOTEST) -timeout 20m $$packages
 
-# Without the tests that only read source or replay traces. It needs a C compiler.
+# Without the tests that only read source or replay traces, and with two seeds of the simulation. It needs a C compiler.
 race:
 	@command -v gcc >/dev/null 2>&1 || { echo "SKIPPED: race detector (no gcc)"; exit 0; }; \
 	packages=$$($(GO) list ./... | grep -vxE 'edgecdn(/e2e|/bench)?') && \
-	CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(GOTEST) -race -timeout 20m $$packages
+	EDGE_SEEDS=2 CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(GOTEST) -race -timeout 20m $$packages
 
 # Tests with large dependencies are modules of their own.
 check-modules:
