@@ -177,7 +177,8 @@ func oneLineYAML(t *testing.T, n *yaml.Node) string {
 	return strings.TrimSpace(string(out))
 }
 
-// generateReference returns one table and one example for each block.
+// generateReference returns one table for each block, and an example unless the defaults show a value for
+// every key.
 func generateReference(t *testing.T) []byte {
 	text, err := os.ReadFile("testdata/every-key.yaml")
 	if err != nil {
@@ -188,7 +189,7 @@ func generateReference(t *testing.T) []byte {
 	}
 	examples, defaults := parseYAML(t, text), parseYAML(t, defaultsOf(t))
 	var blocks []string
-	rows := make(map[string]string)
+	rows, needsExample := make(map[string]string), make(map[string]bool)
 	for _, k := range keys(reflector(t).CommentMap) {
 		if nodeAtPath(examples, k.path()) == nil {
 			t.Errorf("testdata/every-key.yaml has no %s", k.path())
@@ -199,7 +200,11 @@ func generateReference(t *testing.T) []byte {
 		if rows[k.block] == "" {
 			blocks = append(blocks, k.block)
 		}
-		rows[k.block] += referenceRow(t, k, oneLineYAML(t, nodeAtPath(defaults, k.path())))
+		row := referenceRow(t, k, oneLineYAML(t, nodeAtPath(defaults, k.path())))
+		rows[k.block] += row
+		if shownDefault := strings.Split(row, "|")[3]; !strings.HasPrefix(shownDefault, "`") {
+			needsExample[k.block] = true
+		}
 	}
 	var out bytes.Buffer
 	for _, block := range blocks {
@@ -211,7 +216,7 @@ func generateReference(t *testing.T) []byte {
 			fmt.Fprintf(&out, "%s `%s`\n\n", level, tableTitle(block))
 		}
 		fmt.Fprintf(&out, "|Key|Type|Default|Reloadable|Description|\n|---|---|---|---|---|\n%s\n", rows[block])
-		if text := blockExample(t, examples, block); text != "" {
+		if text := blockExample(t, examples, block); text != "" && needsExample[block] {
 			fmt.Fprintf(&out, "Example: `%s`\n\n", text)
 		}
 	}
