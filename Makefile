@@ -24,7 +24,7 @@ SOAKTIME ?= 10m
 MUTATE ?= access access/htpasswd access/signedurl cache/cachekey cache/policy cache/purged dictionary measure message origin/files publish/rules purge/forms
 
 .DEFAULT_GOAL := help
-.PHONY: help build dist package image release install run quick test test-full test-kubernetes simulate soak check check-basic check-shell check-idle check-modules unit race e2e e2e-listed bench bench-short bench-hitratio bench-store fuzz mutate setup setup-full deploy-test clean
+.PHONY: help build dist package image release install run quick test test-full test-kubernetes simulate soak check check-basic check-shell check-js check-idle check-modules unit race e2e e2e-listed bench bench-short bench-hitratio bench-store fuzz mutate setup setup-full deploy-test clean
 
 help: ## print this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -71,7 +71,7 @@ test: setup ## set up, check the style, run unit and end-to-end tests
 # .ci/run sets EDGE_FULL_LIST to a file, in which make test lists the end-to-end tests that
 # EDGE_FULL changes. make test-full then omits everything that make test has done.
 test-full: export EDGE_FULL = 1
-test-full: setup setup-full $(if $(EDGE_FULL_LIST),,check) check-modules race simulate deploy-test test-kubernetes $(if $(EDGE_FULL_LIST),e2e-listed,e2e) ## like test, plus the race detector and the slow tests
+test-full: setup setup-full $(if $(EDGE_FULL_LIST),,check) check-js check-modules race simulate deploy-test test-kubernetes $(if $(EDGE_FULL_LIST),e2e-listed,e2e) ## like test, plus the race detector and the slow tests
 
 test-kubernetes: ## run docs/guides/kubernetes.md on a real cluster of three nodes; needs root, cgroup v1 and micromamba
 	@tools/setup.sh kubernetes
@@ -125,7 +125,6 @@ check-basic:
 
 check check-basic: export GOGC = 200
 check: check-basic check-shell
-	tools/eslint.sh
 	$(GO) mod tidy -diff
 	$(TOOL) actionlint .github/workflows/*.yml
 	$(TOOL) staticcheck ./...
@@ -137,6 +136,10 @@ OLD_SCRIPTS = $(addprefix tools/,dist.sh documents.sh fuzz.sh install.sh package
 check-shell:
 	@command -v shellcheck >/dev/null 2>&1 || { echo "SKIPPED: shell scripts (no shellcheck)"; exit 0; }; \
 	shellcheck $(filter-out $(OLD_SCRIPTS),$(shell find bench cmd deploy e2e tools -name node_modules -prune -o -name '*.sh' -print))
+
+# Only make test-full runs eslint, so that make test needs neither npm's hundreds of Debian packages nor its registry.
+check-js:
+	tools/eslint.sh
 
 check-idle:
 	@nice -n 19 $(MAKE) --no-print-directory check

@@ -6,8 +6,6 @@ set -euo pipefail
 # Columns: required command or file, its package, what is skipped without it.
 test_needs='gcc gcc the race detector
 shellcheck shellcheck the check of shell scripts
-node nodejs the check of JavaScript, and tests with clients and servers from npm
-npm npm the check of JavaScript, and tests with clients and servers from npm
 curl curl end-to-end tests with curl
 zstd zstd decoding of dictionary compression by zstd
 chromium chromium end-to-end tests in a browser
@@ -21,7 +19,9 @@ kdig knot-dnsutils end-to-end tests with kdig
 unbound unbound validation of signed answers by a resolver
 systemd-analyze systemd tests of the systemd units
 promtool prometheus tests of the alert rules and dashboards'
-full_needs='/usr/lib/python3/dist-packages/grpc python3-grpcio tests with the gRPC of Python
+full_needs='node nodejs the check of JavaScript, and tests with clients and servers from npm
+npm npm the check of JavaScript, and tests with clients and servers from npm
+/usr/lib/python3/dist-packages/grpc python3-grpcio tests with the gRPC of Python
 /usr/lib/python3/dist-packages/websockets python3-websockets tests with the WebSockets of Python
 dockerd docker.io tests of the images
 docker-compose docker-compose tests of the compose file
