@@ -17,6 +17,8 @@ const (
 	hitForMissErrorTime = time.Second
 
 	detailHitForMiss = "hit-for-miss"
+	// useless304Suffix follows a key in the mark for a 304 that could not be stored, as with Set-Cookie.
+	useless304Suffix = "\n@304"
 )
 
 // hitForMissTable remembers keys whose last response was uncacheable, so that their requests do not
@@ -72,18 +74,19 @@ func (x *exchange) recordHitForMiss(key, why string) {
 
 // hitForMissReason returns why a recent response for key was not stored; "" if none is known.
 func (x *exchange) hitForMissReason(key string) string {
-	if x.r.Preload {
-		return ""
-	}
-	c := x.cache
-	lo := c.store.Hasher().Key(key).Hash.Lo
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	why := c.hitForMiss.reason(lo, time.Now())
-	if why == policy.DetailCookie && (c.fills[key] != nil || x.peerWriter != nil || !cachekey.SendsUnkeyedCookies(x.r)) {
+	why := x.cache.hitForMissReason(key)
+	if x.r.Preload || why == policy.DetailCookie && (x.peerWriter != nil || !cachekey.SendsUnkeyedCookies(x.r) || x.cache.hasFill(key)) {
 		return "" // see guest.go
 	}
 	return why
+}
+
+// hitForMissReason returns the reason of a key's mark, or "".
+func (c *Cache) hitForMissReason(key string) string {
+	lo := c.store.Hasher().Key(key).Hash.Lo
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.hitForMiss.reason(lo, time.Now())
 }
 
 // hitForMissDuration returns how long requests skip collapsing after a response was not stored.

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"edgecdn/cache/store"
 	"edgecdn/message"
 	"edgecdn/route"
 )
@@ -195,6 +196,73 @@ func TestPeersWithdrawalConcernsOneKey(t *testing.T) {
 			}
 			if why := b.cache.Explain(request("1")).Copy.WhyNoStaleIfError; !strings.HasPrefix(why, "withdrawn") {
 				t.Errorf("Vary %q: explain says %q, want withdrawn", vary, why)
+			}
+		})
+	}
+}
+
+// Without X-Forwarded-For, an origin sees edge's own address, which it may trust.
+func TestConfirmationIsServedToNobody(t *testing.T) {
+	for _, status := range []string{"200", "304"} {
+		withFixture(t, func(t *testing.T, b *fixture) {
+			b.setOrigin(scriptedResponse([]byte("200\nCache-Control: max-age=60, stale-if-error=600\nETag: \"1\"\n\npost")))
+			b.get("/a", "")
+			time.Sleep(61 * time.Second)
+			b.setOrigin(func(r *http.Request) (*http.Response, error) {
+				if r.Header.Get("X-Forwarded-For") != "" {
+					return scriptedResponse([]byte("403\n\n"))(r)
+				}
+				return scriptedResponse([]byte(status + "\nCache-Control: max-age=60\nX-Delay: 1s\n\ninternal"))(r)
+			})
+			for _, when := range []string{"before", "during", "after"} {
+				if w := b.get("/a", ""); w.status != 403 {
+					t.Errorf("%s a confirmation that gets %s: got %d %q, want 403", when, status, w.status, &w.body)
+				}
+				time.Sleep(600 * time.Millisecond)
+			}
+			time.Sleep(time.Second)
+		})
+	}
+}
+
+// An origin renews each member's session cookie, also in a 304.
+func TestUnusable304IsNotRequestedAgain(t *testing.T) {
+	withFixture(t, func(t *testing.T, b *fixture) {
+		const header = "\nCache-Control: max-age=60, stale-if-error=600\nETag: \"1\"\n"
+		b.setOrigin(scriptedResponse([]byte("200" + header + "\npost")))
+		b.get("/a", "")
+		time.Sleep(61 * time.Second)
+		b.setOrigin(func(r *http.Request) (*http.Response, error) {
+			status := map[bool]string{true: "200", false: "304"}[r.Header.Get("If-None-Match") == ""]
+			return scriptedResponse([]byte(status + header + "Set-Cookie: session=1\n\npost"))(r)
+		})
+		for range 10 {
+			b.do(t.Context(), b.request("GET", "/a", message.Field{"cookie", "session=1"}))
+		}
+		b.wantOriginRequests(12)
+		b.setOrigin(scriptedResponse([]byte("503\n\n")))
+		if w := b.get("/a", ""); w.body.String() != "post" {
+			t.Errorf("status %d in an outage, want the stale page", w.status)
+		}
+	})
+}
+
+type storeWithFixedHeaders struct{ Store }
+
+func (storeWithFixedHeaders) Freshen(store.Key, store.Meta) error { return store.ErrFull }
+
+func TestWithdrawalThatCannotBeRecordedDeletes(t *testing.T) {
+	for _, vary := range []string{"", "Origin"} {
+		synctest.Test(t, func(t *testing.T) {
+			b := newFixture(t, route.Host{}, false, func(s Store) Store { return storeWithFixedHeaders{s} })
+			b.setOrigin(scriptedResponse([]byte("200\nCache-Control: max-age=60, stale-if-error=600\nVary: " + vary + "\n\npost")))
+			b.get("/a", "")
+			time.Sleep(61 * time.Second)
+			b.setOrigin(scriptedResponse([]byte("404\n\n")))
+			b.get("/a", "")
+			b.setOrigin(scriptedResponse([]byte("503\n\n")))
+			if got := b.get("/a", "").status; got != 503 {
+				t.Errorf("Vary %q: status %d in an outage, want 503 instead of the deleted page", vary, got)
 			}
 		})
 	}

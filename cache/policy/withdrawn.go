@@ -3,7 +3,10 @@ package policy
 // withdrawn.go records that the origin no longer serves a stored response. The response is kept, but is never
 // served stale until a 304 has confirmed it.
 
-import "edgecdn/route"
+import (
+	"edgecdn/message"
+	"edgecdn/route"
+)
 
 // MayBeServedStale reports whether any request could get p after its TTL.
 func (p *Response) MayBeServedStale() bool { return p.allowsStale() }
@@ -42,4 +45,15 @@ func (p *Response) IsWithdrawn(rt *route.Route) bool {
 	}
 	stated, _ := effectiveDirectives(p.Fields(), rt.Targets)
 	return !stated.mustRevalidate && !stated.proxyRevalidate
+}
+
+// Revives reports whether p, which is old after an update, would be shared only because of old's headers, although
+// the update answers a member's request and old may have been withdrawn. The page may have become private since.
+func (p *Response) Revives(old *Response, r *message.Request, update Received) bool {
+	if _, authorized := r.Field("authorization"); old.allowsStale() || update.Anonymous && !authorized {
+		return false
+	}
+	update.Code = old.status
+	ok, _ := Storable(r, &update, -1)
+	return !ok && (p.HasStaleWindows() || p.Usable(update.responseTime.UnixNano()) == UseFresh)
 }
