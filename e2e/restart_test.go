@@ -259,6 +259,7 @@ func TestRestartFromAndToTheFifthRelease(t *testing.T) {
 	for _, program := range []string{old, filepath.Join(binDir, "edge")} {
 		purge := beginRequest(t, n, "PURGE", "/a")
 		n.install(t, program)
+		http.DefaultClient.CloseIdleConnections() // they would reach the old process
 		n.restart(t)
 		if a := purge(); a.StatusCode != http.StatusServiceUnavailable || a.Header.Get("Retry-After") == "" {
 			t.Errorf("to %s: a PURGE got %s: %s; want 503 with Retry-After", program, a.Status, a.body)
@@ -268,6 +269,7 @@ func TestRestartFromAndToTheFifthRelease(t *testing.T) {
 		}
 	}
 	purge := beginRequest(t, n, "PURGE", "/b")
+	http.DefaultClient.CloseIdleConnections()
 	n.restart(t) // with the mailbox that 0.5 has passed on
 	wantPurgeThroughOldProcess(t, n, "/b", purge)
 }
