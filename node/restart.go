@@ -22,6 +22,7 @@ import (
 	"edgecdn/internal/handover"
 	"edgecdn/internal/inplace"
 	"edgecdn/internal/listen"
+	"edgecdn/purge"
 )
 
 const (
@@ -34,14 +35,15 @@ const (
 )
 
 type restartState struct {
-	executablePath string
-	signals        <-chan os.Signal
-	sockets        listen.Sockets
-	predecessor    *handover.Predecessor
-	inheritedState handover.State
-	storeStartup   store.Startup
-	mailbox        *handover.Mailbox // for invalidations and purges
-	failures       atomic.Uint64
+	executablePath  string
+	signals         <-chan os.Signal
+	sockets         listen.Sockets
+	predecessor     *handover.Predecessor
+	inheritedState  handover.State
+	storeStartup    store.Startup
+	preloadedPurges *purge.Preloaded
+	mailbox         *handover.Mailbox // for invalidations and purges
+	failures        atomic.Uint64
 
 	takeoverTime      atomic.Pointer[time.Time]     // when the predecessor was told to drain
 	handedOver        atomic.Bool                   // purges no longer reach this process

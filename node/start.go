@@ -116,7 +116,9 @@ func (n *node) openCache(cfg *config.Config) (err error) {
 	if n.dnsOnly {
 		return nil
 	}
-	if n.purges, err = purge.Open(purge.Config{Dir: filepath.Join(cfg.Data, "purge"), Node: cfg.Node}, n.log); err != nil {
+	logConfig := purgeConfig(cfg)
+	logConfig.Preloaded = n.restarts.preloadedPurges
+	if n.purges, err = purge.Open(logConfig, n.log); err != nil {
 		return err
 	}
 	storeConfig := fitMemoryTierToCgroup(cfg.Store, machine.FindGroup().Limit, n.log)
@@ -130,6 +132,10 @@ func (n *node) openCache(cfg *config.Config) (err error) {
 	n.dictionary = dictionary.New(n.retainedSiteVersions, n.matchRoute)
 	n.cache = cache.New(cache.Config{Store: n.store, Proxy: n.proxy, Match: n.matchRoute, Dictionaries: n.dictionary, ObserveFill: n.refreshes.observe, Log: n.log})
 	return n.replayPurges(cfg)
+}
+
+func purgeConfig(cfg *config.Config) purge.Config {
+	return purge.Config{Dir: filepath.Join(cfg.Data, "purge"), Node: cfg.Node}
 }
 
 // connect loads the rest of the data directory, and begins to use the sockets.
