@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"edgecdn/server/gate"
@@ -64,6 +65,7 @@ func TestDrainDoesNotWaitLongForASilentClient(t *testing.T) {
 				n.down.Store(true)
 				e.gate.Connections.Drain(false)
 				time.Sleep(tc.closedWithin + time.Millisecond)
+				synctest.Wait()
 				e.gate.Connections.Each(func(gate.Conn) { t.Errorf("a connection is open after %v, want none", tc.closedWithin) })
 			})
 		})
