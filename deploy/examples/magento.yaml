@@ -1,6 +1,7 @@
 # Magento 2 with Varnish selected as its page cache. It marks pages as public, and expects the proxy to tell customer
 # groups, stores and currencies apart by the cookie X-Magento-Vary. Without it in the key, guests get a customer's prices.
-# Pages that set a cookie are not stored. Do not add strip_set_cookie: a customer's page could be stored for guests.
+# Pages that set a cookie are not stored, and Magento sets PHPSESSID on each page that uses the session, so few pages may
+# be cached. Do not add strip_set_cookie: a customer's page could be stored for guests.
 # This follows Magento's VCL. It was tried only with an imitation of the shop's headers, not with Magento itself.
 server:
   http: [":80"] # https: docs/guides/tls.md

@@ -19,7 +19,7 @@ hosts:
       - when: {cookies: ["*_session", "*Token"], not: {path: [/load.php, /resources/*, /images/*]}}
         cache: {bypass: true}
       # Links in mails work once, so they must not be fetched without cookies first. Add your language's word for Special.
-      - when: {path: ["Special:*"]}
+      - when: {path: ["Special:*", "Special%3A*"]}
         cache: {bypass: true}
       - when: {query: ["title=Special:*"]}
         cache: {bypass: true}

@@ -21,7 +21,7 @@ hosts:
           not: {path: [/wp-content/*, /wp-includes/*]}
         cache: {bypass: true}
       - when:
-          path: [/wp-admin/*, /wp-login.php, /wp-activate.php, /wp-cron.php, /my-account/*] # with all one-time links
+          path: [/wp-admin/*, wp-login.php, wp-activate.php, /wp-cron.php, my-account] # one-time links, in any folder
           not: {path: [/wp-admin/css/*, /wp-admin/js/*, /wp-admin/images/*]}
         cache: {bypass: true}
       - when: {headers: [Authorization]}
