@@ -26,7 +26,7 @@ hosts:
 `
 
 // loginCookieNames are the session cookies of the applications that examples are written for.
-var loginCookieNames = map[string]string{"wordpress": "wordpress_logged_in_1", "wordpress-remote": "wordpress_logged_in_1", "mediawiki": "wiki_session", "drupal": "SESS1", "lemmy": "jwt"}
+var loginCookieNames = map[string]string{"wordpress": "wordpress_logged_in_1", "wordpress-remote": "wordpress_logged_in_1", "mediawiki": "wiki_session", "drupal": "SESS1", "lemmy": "jwt", "nextjs": "sid"}
 
 func shippedConfigSites(r *comboRound) (all []fixedConfigSite) {
 	add := func(name, text string) {

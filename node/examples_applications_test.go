@@ -6,7 +6,8 @@ const wantBypass = " > 200 | Cache-Status: *fwd=bypass*"
 
 // With key.only, a link that is not bypassed is first fetched without cookies, which uses it up.
 func TestExamplesBypassOneTimeLinksAndAuthorization(t *testing.T) {
-	wordpress := []string{"/wp-login.php?action=rp&key=1", "/wp-activate.php?key=1", "/my-account/lost-password/?key=1"}
+	wordpress := []string{"/wp-login.php?action=rp&key=1", "/wp-activate.php?key=1", "/my-account/lost-password/?key=1",
+		"/blog/wp-login.php?action=rp&key=1", "/site2/wp-activate.php?key=1", "/de/my-account/lost-password/?key=1"}
 	for _, c := range []struct {
 		example, host string
 		links         []string
@@ -14,7 +15,7 @@ func TestExamplesBypassOneTimeLinksAndAuthorization(t *testing.T) {
 		{"wordpress", "www.example.com", wordpress},
 		{"wordpress-remote", "www.example.com", wordpress},
 		{"drupal", "www.example.com", []string{"/user/reset/1/2/a", "/user/reset/1/2/a/login", "/de/user/reset/1/2/a/login"}},
-		{"mediawiki", "wiki.example.com", []string{"/wiki/Special:ConfirmEmail/a", "/index.php/Special:InvalidateEmail/a",
+		{"mediawiki", "wiki.example.com", []string{"/wiki/Special:ConfirmEmail/a", "/wiki/Special%3AConfirmEmail/a", "/index.php/Special:InvalidateEmail/a",
 			"/index.php?title=Special:ConfirmEmail/a", "/index.php?title=Special%3AConfirmEmail/a"}},
 	} {
 		t.Run(c.example, func(t *testing.T) {
@@ -65,13 +66,13 @@ func TestNextJSExample(t *testing.T) {
 		miss   = " > 200 | Cache-Status: *miss*"
 	)
 	startRemoteExample(t, "nextjs").expect("www.example.com",
-		"GET /members | Cookie: session=ann"+static+"text/html > 200 | saw cookie: session=ann"+short,
+		"GET /members | Cookie: sid=ann"+static+"text/html > 200 | saw cookie: sid=ann"+short,
 		"GET /members | Cookie: _ga=1"+static+"text/html"+miss,
 		"GET /members | Cookie: _ga=2 > 200"+wantCacheHit,
 		"GET /members | Authorization: Bearer a"+wantBypass,
 		"GET /news?_rsc=1"+static+"text/x-component > 200"+short,
 		"GET /_next/data/1/news.json"+static+"application/json > 200"+short,
-		"GET /_next/data/1/news.json | Cookie: session=ann"+miss,
+		"GET /_next/data/1/news.json | Cookie: sid=ann"+miss,
 		// A cart, a preview and a sign-in link reach the origin with their cookies, and are not reused.
 		`GET /api/cart | X-Say: Cache-Control:; Content-Type: application/json; ETag: "1" > 200`,
 		"GET /api/cart | Cookie: cartId=7"+miss+" | saw cookie: cartId=7",
@@ -80,6 +81,15 @@ func TestNextJSExample(t *testing.T) {
 		// Before the first publish, scripts come from the application.
 		"GET /_next/static/a.js | Cookie: session=ann | X-Say: Cache-Control: max-age=31536000 > 200 | unseen cookie",
 		"GET /_next/static/a.js | Cookie: session=bob > 200"+wantCacheHit)
+}
+
+// Middleware may exchange a refresh token, which works once, for a new cookie. A revalidation would drop that cookie.
+func TestNextJSExampleBypassesSessions(t *testing.T) {
+	s := startRemoteExample(t, "nextjs")
+	for _, name := range []string{"__session", "appSession", "sb-a-auth-token.0", "refreshToken"} {
+		s.expect("www.example.com", "GET /members | Cookie: _ga=1; "+name+"=ann | X-Say: Cache-Control: s-maxage=31536000; Content-Type: text/html"+
+			wantBypass+" | Cache-Control: no-cache")
+	}
 }
 
 // The rule of docs/guides/deploy.md for an origin that marks a missing script immutable.

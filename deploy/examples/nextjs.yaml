@@ -14,6 +14,8 @@ hosts:
     rules:
       - when: {headers: [Authorization]}
         cache: {bypass: true}
+      - when: {cookies: ["*session*", "*Session*", "*token*", "*Token*"], not: {path: [/_next/static/*]}}
+        cache: {bypass: true}
     routes:
       - path: /_next/data/* # what links fetch with the Pages Router
         cache:

@@ -3,5 +3,5 @@ import { NextResponse } from "next/server";
 export const config = { matcher: "/members" };
 
 export function proxy(request) {
-  return request.cookies.has("session") ? NextResponse.next() : NextResponse.redirect(new URL("/login", request.url));
+  return request.cookies.has("member") ? NextResponse.next() : NextResponse.redirect(new URL("/login", request.url));
 }

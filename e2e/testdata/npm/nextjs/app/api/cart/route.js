@@ -1,6 +1,6 @@
 // Next.js adds no Cache-Control to these responses.
 const carts = new Map();
-const session = (request) => request.cookies.get("session")?.value;
+const session = (request) => request.cookies.get("member")?.value;
 
 export const GET = (request) => Response.json(carts.get(session(request)) ?? []);
 
