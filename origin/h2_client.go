@@ -98,7 +98,8 @@ func (s *h2Client) openStream(m message) (*http.Response, error) {
 		// net/http does not watch the context while it waits for the client's next bytes.
 		context.AfterFunc(x.ctx, func() { _ = out.Body.Close() })
 	}
-	resp, err := s.useConnection(x, out, m.h2Key())
+	key := m.h2Key()
+	resp, err := s.useConnection(x, out, key)
 	if err == nil {
 		err = x.handleHeader(resp)
 	}
@@ -110,7 +111,9 @@ func (s *h2Client) openStream(m message) (*http.Response, error) {
 		x.end()
 		return nil, err
 	}
-	resp.Request = r
+	if resp.Request = r; key.login != 0 {
+		markHeaderPrivate(resp.Header)
+	}
 	return resp, nil
 }
 

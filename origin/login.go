@@ -6,6 +6,7 @@ package origin
 // the login, its responses are marked private.
 
 import (
+	"net/http"
 	"strings"
 	"sync"
 	"time"
@@ -97,6 +98,13 @@ func markPrivate(fields []Field) []Field {
 		}
 	}
 	return append(kept, Field{"cache-control", "private"}, Field{"cache-control", client.LoginDirective})
+}
+
+// markHeaderPrivate is markPrivate for a response over HTTP/2.
+func markHeaderPrivate(h http.Header) {
+	h.Del("Cdn-Cache-Control")
+	h.Del("Surrogate-Control")
+	h["Cache-Control"] = append(h["Cache-Control"], "private", client.LoginDirective)
 }
 
 // loginTable records the endpoint at which each client is logging in or has logged in, because the

@@ -205,12 +205,14 @@ func TestLoginBelongsToOneClientConnection(t *testing.T) {
 				if test.grpc {
 					q.Fields = append(q.Fields, Field{"content-type", "application/grpc"})
 				}
-				resp, _, err := f.Forward(q)
+				resp, fields, err := f.Forward(q)
 				if err != nil {
 					t.Fatal(err)
 				}
 				defer resp.Body.Close()
 				body, _ := io.ReadAll(resp.Body)
+				private := strings.Contains(fmt.Sprint(fields, resp.Header), client.LoginDirective)
+				want(t, string(body)+" is marked private", private, !strings.HasPrefix(string(body), "<nil>"))
 				return string(body)
 			}
 			ann, guest, bob, proxy := client.NewConnID(), client.NewConnID(), client.NewConnID(), client.NewConnID()
