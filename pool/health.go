@@ -6,10 +6,12 @@ package pool
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"net"
 	"slices"
 	"strconv"
+	"sync/atomic"
 	"time"
 )
 
@@ -90,8 +92,13 @@ func (p *Pool) runProbes(ctx context.Context, e *endpoint) {
 		p.mu.Lock()
 		probe := p.cfg.Probe.withHealth(h)
 		p.mu.Unlock()
+		var resolving atomic.Bool
 		if probe.Dial == nil {
-			probe.Dial = e.name.Dialer(new(net.Dialer).DialContext, h.Timeout)
+			resolving.Store(e.name != nil)
+			probe.Dial = e.name.Dialer(func(ctx context.Context, network, address string) (net.Conn, error) {
+				resolving.Store(false)
+				return new(net.Dialer).DialContext(ctx, network, address)
+			}, h.Timeout)
 		}
 		start, address := time.Now(), e.address
 		if host, port := splitHostPort(address); h.Port != 0 && port != strconv.Itoa(h.Port) {
@@ -101,6 +108,9 @@ func (p *Pool) runProbes(ctx context.Context, e *endpoint) {
 		err := probe.Check(ctx, address)
 		if ctx.Err() != nil {
 			return
+		}
+		if errors.Is(err, errNoResponse) && resolving.Load() { // the endpoint was not asked, so it may not be frozen
+			err = fmt.Errorf("no DNS answer for %s within %v", e.name.host, h.Timeout)
 		}
 		p.recordProbe(e, err, &h, first)
 		pause = max(0, jitter(h.Interval)-time.Since(start))

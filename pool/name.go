@@ -18,6 +18,8 @@ import (
 const (
 	// lookupPatience is the age at which a lookup is slow. A short timeout reduces it to a quarter of itself.
 	lookupPatience = time.Second
+	// hastyQueryTimeout is how long the second of two lookups waits for each name server.
+	hastyQueryTimeout = 500 * time.Millisecond
 	// addressLifetime is how long an address is kept after it was in an answer or worked. It is short
 	// because another site's container may get the address.
 	addressLifetime = 5 * time.Minute
@@ -40,8 +42,7 @@ type knownAddress struct {
 	goodAt time.Time
 }
 
-// lookup is shared by all dials that start while it runs. It outlives them, because the resolver takes
-// 5 s to skip a silent name server.
+// lookup is shared by all dials that start while it runs. It outlives them, so that a late answer serves the next one.
 type lookup struct {
 	started time.Time
 	done    chan struct{} // closed once found and err are set
@@ -54,7 +55,7 @@ func (p *Pool) newName(address string) *Name {
 	if _, err := netip.ParseAddr(host); err == nil {
 		return nil
 	}
-	return &Name{pool: p, host: host, resolve: resolveHost}
+	return &Name{pool: p, host: host, resolve: nameServerDialer(new(net.Dialer).DialContext).resolve}
 }
 
 // Name returns the name in an endpoint's address. The endpoint may have left the pool.
@@ -70,9 +71,40 @@ func (p *Pool) Name(address string) *Name {
 // Name returns the name of the endpoint.
 func (l *Lease) Name() *Name { return l.endpoint.name }
 
-// resolveHost asks the system's resolver. A strict lookup fails if any of its queries does.
-func resolveHost(ctx context.Context, host string, strict bool) (found []netip.Addr, err error) {
-	ips, err := (&net.Resolver{StrictErrors: strict}).LookupIPAddr(ctx, host) // LookupNetIP drops zones
+// nameServerDialer connects to a name server of the system.
+type nameServerDialer func(ctx context.Context, network, address string) (net.Conn, error)
+
+// resolve asks the system's resolver. A strict lookup fails if any of its queries does.
+//
+// The resolver waits for a silent name server as long as a whole dial may take. So a slow lookup is joined by one
+// that soon moves to the next server. Only its success counts, and it is strict, so it skips no search domain.
+func (dial nameServerDialer) resolve(ctx context.Context, host string, strict bool) ([]netip.Addr, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	early := make(chan []netip.Addr, 1)
+	defer time.AfterFunc(lookupPatience, func() {
+		if found, err := lookupAddresses(ctx, &net.Resolver{StrictErrors: true, Dial: dial.hastily}, host); err == nil {
+			early <- found
+			cancel()
+		}
+	}).Stop()
+	found, err := lookupAddresses(ctx, &net.Resolver{StrictErrors: strict, Dial: dial}, host)
+	if len(early) > 0 {
+		return <-early, nil
+	}
+	return found, err
+}
+
+func (dial nameServerDialer) hastily(ctx context.Context, network, address string) (net.Conn, error) {
+	conn, err := dial(ctx, network, address)
+	if err == nil {
+		time.AfterFunc(hastyQueryTimeout, func() { _ = conn.Close() }) // the resolver would replace a deadline
+	}
+	return conn, err
+}
+
+func lookupAddresses(ctx context.Context, r *net.Resolver, host string) (found []netip.Addr, err error) {
+	ips, err := r.LookupIPAddr(ctx, host) // LookupNetIP drops zones
 	for _, ip := range ips {
 		addr, _ := netip.AddrFromSlice(ip.IP)
 		found = append(found, addr.Unmap().WithZone(ip.Zone))

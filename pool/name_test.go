@@ -10,10 +10,13 @@ import (
 	"net/netip"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/miekg/dns"
 )
 
 var (
@@ -248,5 +251,51 @@ func TestHealthCheckSurvivesTheResolverAndAReload(t *testing.T) {
 	}
 	if e := p.State().Endpoints[0]; !e.Up || p.stats.ResolutionsFailed.Load() == 0 {
 		t.Errorf("up: %v (%s) after %d failed lookups, want up after a failed lookup", e.Up, e.ProbeError, p.stats.ResolutionsFailed.Load())
+	}
+}
+
+// The system's resolver makes at least two attempts, whichever servers it has. All of them reach ours.
+func TestLookupSkipsASilentNameServer(t *testing.T) {
+	t.Parallel()
+	s := startNameserver(t)
+	s.set("app.test. 60 A 192.0.2.1")
+	var queries atomic.Int32
+	s.intercept(func(_ dns.ResponseWriter, r *dns.Msg) bool { // the first attempt of each lookup gets no answer
+		return r.Question[0].Qtype == dns.TypeA && queries.Add(1) <= 2
+	})
+	ctx, cancel := context.WithTimeout(t.Context(), 4500*time.Millisecond)
+	defer cancel()
+	found, err := nameServerDialer(func(ctx context.Context, network, _ string) (net.Conn, error) {
+		conn, err := new(net.Dialer).DialContext(ctx, network, s.addr)
+		if err == nil {
+			t.Cleanup(func() { _ = conn.Close() }) // the abandoned query would wait for its timeout
+		}
+		return conn, err
+	}).resolve(ctx, "app.test.", false)
+	if fmt.Sprint(found) != "[192.0.2.1]" || err != nil {
+		t.Errorf("got %v, %v after %d queries, want the address before a dial times out", found, err, queries.Load())
+	}
+}
+
+func TestSilentResolverFreezesNoEndpoint(t *testing.T) {
+	for _, kind := range []string{HealthHTTP, HealthTCP} {
+		synctest.Test(t, func(t *testing.T) {
+			p, err := New(Config{Endpoints: []Endpoint{{Address: "app.test:80"}}, Health: Health{Type: kind}}, nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			p.Name("app.test:80").resolve = func(context.Context, string, bool) ([]netip.Addr, error) {
+				<-t.Context().Done()
+				return nil, errServerFailure
+			}
+			go p.Run(t.Context())
+			<-time.After(time.Minute)
+			e := p.State().Endpoints[0]
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			if frozen := p.endpoints[0].freeze.frozen; frozen || e.Up || !strings.Contains(e.ProbeError, "app.test") {
+				t.Errorf("%s check: frozen %v, up %v, error %q; want it down for its name, and not frozen", kind, frozen, e.Up, e.ProbeError)
+			}
+		})
 	}
 }
