@@ -14,8 +14,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"edgecdn/access/signedurl"
 )
 
 // AuditFile is the name of the audit log in the data directory. Rotation appends ".1" to it.
@@ -49,11 +47,12 @@ type auditLog struct {
 	path        string
 	bytesMax    int64
 	log         *slog.Logger
+	mask        func(url string) string
 	writeErrors *atomic.Uint64
 }
 
-func newAuditLog(dataDir string, log *slog.Logger, errors *atomic.Uint64) *auditLog {
-	return &auditLog{path: filepath.Join(dataDir, AuditFile), bytesMax: auditFileBytesMax, log: log, writeErrors: errors}
+func newAuditLog(src Sources, log *slog.Logger, errors *atomic.Uint64) *auditLog {
+	return &auditLog{path: filepath.Join(src.DataDir, AuditFile), bytesMax: auditFileBytesMax, log: log, mask: src.MaskSignatures, writeErrors: errors}
 }
 
 // record writes a line for a request that was authenticated as c.
@@ -62,7 +61,7 @@ func (a *auditLog) record(c *credential, r *http.Request, action string, status 
 }
 
 func (a *auditLog) recordWithReason(c *credential, r *http.Request, action string, status int, result, reason string) {
-	path := string(signedurl.AppendMaskedTokens(nil, r.RequestURI))
+	path, result := a.mask(r.RequestURI), a.mask(result) // a refusal may quote a URL
 	line := auditLine{time.Now().UTC(), c.name, clientAddr(r).String(), r.Method, truncate(path), truncate(action), status, truncate(result), truncate(reason)}
 	a.log.Info("admin: token used", "token", line.Token, "client", line.Client, "method", line.Method, "path", line.Path,
 		"what", line.What, "status", line.Status, "result", line.Result)

@@ -54,6 +54,7 @@ func (n *fakeNode) sources(data string) Sources {
 		Operations:      func() *Operations { return operations },
 		DataDir:         data,
 		WithoutToken:    strings.Clone,
+		MaskSignatures:  strings.Clone,
 		NotReadyReasons: func() []string { return n.notReadyReasons },
 		Status: func() Status {
 			return Status{Version: "test", Phase: "serving", Started: time.Now().Add(-time.Minute), Config: ConfigStatus{File: "edge.yaml", Reloads: uint64(n.reloads)}}

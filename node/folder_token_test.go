@@ -121,3 +121,53 @@ hosts:
 		t.Errorf("want no signature in responses and the audit log (%v):\n%s", err, all)
 	}
 }
+
+func TestOperatorsMayNameALinkWithASignedQuery(t *testing.T) {
+	s := startRuleSite(t, `
+origins: {files: {directory: DIR/d, cache_control: max-age=3600}}
+admin: {listen: "127.0.0.1:0"}
+hosts:
+  - names: [a.test]
+    origin: files
+    purge_from: [127.0.0.1]
+    routes: [{path: /a/*, access: {signed: {secrets: [k]}}}]
+    rules: [{when: {path: ["*.pdf"]}, access: {signed: {secrets: [k]}}}]`, "d/a/1.ts", "d/b.pdf", "d/public")
+	t.Cleanup(http.DefaultClient.CloseIdleConnections)
+	data := filepath.Join(s.dir, "data")
+	api := newAdminClient(t, s.node, data)
+	call := func(method, path, body string, status int) string {
+		t.Helper()
+		var result json.RawMessage
+		api.call(method, path, body, "", status, &result)
+		return string(result)
+	}
+	for _, file := range []string{"/a/1.ts", "/b.pdf"} {
+		mac := hmac.New(sha256.New, []byte("k"))
+		fmt.Fprint(mac, "4000000000 a.test", file, "?v=1")
+		signature := fmt.Sprintf("%x", mac.Sum(nil))
+		link := file + "?expires=4000000000&v=1&sig=" + signature
+		get := "GET " + link + " > 200"
+		s.expect("a.test", get+wantCacheStored)
+		call("POST", "/v1/purges", `{"urls": ["https://A.test:443`+link+`"]}`, 202)
+		s.expect("a.test", get+wantCacheStored, "PURGE "+link+" > 200", get+wantCacheStored, "PURGE / | X-Url: "+link+" > 400")
+		if problem := checkExchange(t, s.admin.Addr(), "a.test", "PURGE "+link+" | Authorization: Bearer "+api.token+" | Purge-Scheme: http > 200"); problem != "" {
+			t.Error(problem)
+		}
+		call("POST", "/v1/preloads", `{"urls": ["http://a.test`+link+`"]}`, 202)
+		for _, job := range s.preloader.Jobs() {
+			<-job.Done()
+		}
+		s.expect("a.test", get+wantCacheHit)
+		_ = api.send("GET", "/v1/tail?host=a.test&path="+url.QueryEscape(link), "", "").Body.Close()
+
+		audit, err := os.ReadFile(filepath.Join(data, admin.AuditFile))
+		if all := call("GET", "/v1/purges", "", 200) + call("GET", "/v1/preloads", "", 200) + string(audit); err != nil || strings.Contains(all, signature[:16]) {
+			t.Errorf("want no signature in receipts and the audit log (%v):\n%s", err, all)
+		}
+	}
+
+	const lookalike = "/public?expires=1&sig=2"
+	s.expect("a.test", "GET "+lookalike+" > 200"+wantCacheStored)
+	call("POST", "/v1/purges", `{"urls": ["http://a.test`+lookalike+`"]}`, 202)
+	s.expect("a.test", "GET "+lookalike+" > 200"+wantCacheStored)
+}

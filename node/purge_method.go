@@ -85,6 +85,7 @@ func (s *purgeScope) resolve(p *admin.MethodPurge, header http.Header) (err erro
 	if p.Selection, err = forms.Parse(req.Method, req.Target, header, s.tagHeaders(names)); err != nil {
 		return err
 	}
+	p.Path = strings.TrimPrefix(s.table.WithoutToken(req.Scheme+"://"+req.Host+p.Path), req.Scheme+"://"+req.Host)
 	own, served := s.routeFor(req.Host, req.Target)
 	listed := slices.Contains(names, authority.WithoutPort(req.Host))
 	toNode := route.IsNodeAddress(req.Host) && slices.ContainsFunc(names, func(name string) bool { return name == "*" || !route.IsNodeAddress(name) })

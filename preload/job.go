@@ -6,10 +6,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
+	"edgecdn/access/signedurl"
 	"edgecdn/message"
 )
 
@@ -129,7 +132,20 @@ func (j *Job) recordFailure(f Failure) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if j.receipt.Failed++; j.receipt.Failed <= failuresMax {
-		f.URL, f.Reason = fmt.Sprintf("%.1000s", f.URL), fmt.Sprintf("%.1000s", f.Reason)
+		f.URL, f.Reason = fmt.Sprintf("%.1000s", f.URL), fmt.Sprintf("%.1000s", maskRedirect(f.Reason))
 		j.receipt.Failures = append(j.receipt.Failures, f)
 	}
+}
+
+var redirectPattern = regexp.MustCompile(`^redirects to \S*[^\s:]`)
+
+// maskRedirect hides the folder token and the query of the location that a reason quotes. Origins redirect to
+// signed links, also those of other services.
+func maskRedirect(reason string) string {
+	return redirectPattern.ReplaceAllStringFunc(reason, func(text string) string {
+		if before, _, ok := strings.Cut(text, "?"); ok {
+			text = before + "?***"
+		}
+		return string(signedurl.AppendMaskedTokens(nil, text))
+	})
 }

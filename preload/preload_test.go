@@ -284,3 +284,22 @@ func TestCopiedFieldsAreRemoved(t *testing.T) {
 		t.Errorf("%+v, %v", r, err)
 	}
 }
+
+func TestFailuresHideSignedRedirects(t *testing.T) {
+	withFixture(t, func(b *fixture) {
+		b.resultFor = func(string) cache.Preloaded {
+			return cache.Preloaded{Failure: "redirects to /t/4000000000/1/secret/a/b"}
+		}
+		b.listBodies = map[string]string{"/list": "->https://bucket.test/list?X-Amz-Signature=secret"}
+		got := b.runJob(Request{URLs: []string{"https://a.test/film"}, Sitemaps: []string{"https://a.test/list"}}).Failures
+		var reasons []string
+		for _, f := range got {
+			reasons = append(reasons, f.Reason)
+		}
+		for _, want := range []string{"redirects to https://bucket.test/list?***: this host is not served here", "redirects to /t/4000000000/1/***/a/b"} {
+			if !slices.Contains(reasons, want) {
+				t.Errorf("the reasons are %q, want %q among them", reasons, want)
+			}
+		}
+	})
+}

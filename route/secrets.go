@@ -1,6 +1,7 @@
 package route
 
 import (
+	"net/http"
 	"slices"
 	"strings"
 
@@ -36,23 +37,41 @@ func (t *Table) Secrets(host string) Secrets {
 	return s
 }
 
-// WithoutToken removes the folder token from a URL that an operator names, so that a viewer's link stands for
-// what that viewer gets. The URL needs no scheme. Other text is returned as it is, and so is all by a nil Table.
+// WithoutToken removes the folder token or the signature's parameters from a URL that an operator names, so that a
+// viewer's link stands for what that viewer gets. The URL needs no scheme. Other text is returned as it is, and so
+// is all by a nil Table.
 func (t *Table) WithoutToken(url string) string {
 	scheme, rest, ok := strings.Cut(url, "://")
 	if !ok || strings.ContainsAny(scheme, "/?") {
-		rest = url
+		scheme, rest = "https", url
 	}
 	end := strings.IndexAny(rest, "/?")
 	if t == nil || end < 0 {
 		return url
 	}
-	sent := rest[end:]
-	token, path := signedurl.CutToken(sent, t.Secrets(rest[:end]).TokenPrefixes)
-	if token.Text == "" {
+	req := Request{Method: http.MethodGet, Scheme: strings.ToLower(scheme), Host: strings.ToLower(rest[:end])}
+	secrets := t.Secrets(req.Host)
+	_, req.Target = signedurl.CutToken(rest[end:], secrets.TokenPrefixes)
+	// On routes without a signature, parameters with the same names are part of the cache key.
+	if secrets.Parameters != nil && strings.Contains(req.Target, "?") {
+		r, err := t.Match(req.Host, req.Target)
+		if err == nil {
+			r, err = r.Apply(&req)
+		}
+		if err == nil && r.Credentials.Signature != nil {
+			req.Target = r.Credentials.Signature.Unsigned(req.Target)
+		}
+	}
+	return strings.TrimSuffix(url, rest[end:]) + req.Target
+}
+
+// MaskSignatures returns a URL with "***" for whatever may be a signature for any host. The Table may be nil.
+func (t *Table) MaskSignatures(url string) string {
+	url = string(signedurl.AppendMaskedTokens(nil, url))
+	if t == nil {
 		return url
 	}
-	return strings.TrimSuffix(url, sent) + path
+	return string(signedurl.AppendMasked(nil, url, t.signatureParameters))
 }
 
 // collectSecrets runs after all hosts have loaded their credentials.
@@ -67,10 +86,13 @@ func (t *Table) collectSecrets() {
 			s.add(h.rules.list[i].credentials.Credentials, "/")
 		}
 		t.hasTokens = t.hasTokens || s.TokenPrefixes != nil
+		t.signatureParameters = append(t.signatureParameters, s.Parameters...)
 		if s.Parameters != nil || s.TokenPrefixes != nil || s.Realms != nil {
 			t.secrets[h] = s
 		}
 	}
+	slices.Sort(t.signatureParameters)
+	t.signatureParameters = slices.Compact(t.signatureParameters)
 }
 
 func (s *Secrets) add(c Credentials, prefix string) {

@@ -20,6 +20,8 @@ import (
 // cloudFrontKeys are public keys by Key-Pair-Id.
 type cloudFrontKeys map[string]*rsa.PublicKey
 
+var cloudFrontParameters = []string{"Expires", "Policy", "Signature", "Key-Pair-Id", "Hash-Algorithm"}
+
 var cloudFrontHashes = map[string]crypto.Hash{"": crypto.SHA1, "SHA1": crypto.SHA1, "SHA256": crypto.SHA256}
 
 // decodeCloudFront reads CloudFront's variant of base64.
@@ -58,7 +60,7 @@ func (keys cloudFrontKeys) verify(r *Request, now time.Time) (string, error) {
 		_, _ = h.Write(policy) // never fails
 		return rsa.VerifyPKCS1v15(key, algorithm, h.Sum(nil), signature) == nil
 	}
-	unsigned := withoutParameters(r.Target, "Expires", "Policy", "Signature", "Key-Pair-Id", "Hash-Algorithm")
+	unsigned := withoutParameters(r.Target, cloudFrontParameters...)
 	if encoded := get("Policy"); encoded != "" {
 		policy, err := decodeCloudFront(encoded)
 		if err != nil || !signs(policy) {

@@ -128,6 +128,17 @@ func Load(c *Config) (*Verifier, error) {
 // Parameter returns the name of the query parameter that holds the signature.
 func (s *Verifier) Parameter() string { return s.signatureParam }
 
+// Unsigned returns a target without the parameters that Verify removes, whether or not they are valid.
+func (s *Verifier) Unsigned(target string) string {
+	switch {
+	case s.cloudFront != nil:
+		return withoutParameters(target, cloudFrontParameters...)
+	case s.prefix != "":
+		return target
+	}
+	return withoutParameters(target, s.signatureParam, s.expiresParam)
+}
+
 // Verify checks the request's URL and returns its target without signature and expiry.
 func (s *Verifier) Verify(r *Request, now time.Time) (target string, err error) {
 	if s.cloudFront != nil {
@@ -158,7 +169,7 @@ func (s *Verifier) split(r *Request) (unsigned, signature, expires string, ok bo
 	if signature, ok = parameterValue(r.Target, s.signatureParam); ok && s.expiresParam != "" {
 		expires, ok = parameterValue(r.Target, s.expiresParam)
 	}
-	return withoutParameters(r.Target, s.signatureParam, s.expiresParam), signature, expires, ok
+	return s.Unsigned(r.Target), signature, expires, ok
 }
 
 func (s *Verifier) matches(r *Request, target, expires, given string) bool {

@@ -50,7 +50,7 @@ func startAdmin(t *testing.T) *adminNode {
 		Purges:  func() admin.Purges { return n.purges },
 
 		AddEvent:     func(history.EventKind, string, string) {},
-		WithoutToken: strings.Clone,
+		WithoutToken: strings.Clone, MaskSignatures: strings.Clone,
 	}, slog.New(slog.DiscardHandler))
 	if err == nil {
 		err = s.Listen()
