@@ -223,6 +223,26 @@ func TestSenderThatKeepsCrashing(t *testing.T) {
 	})
 }
 
+func TestOldSightingDoesNotEndAProblem(t *testing.T) {
+	tell(t, func(s *story) {
+		s.during(20*time.Second, outage)
+		s.defers = true
+		other := tracker{facts: s.facts, stats: &s.stats, problems: map[string]*problem{}}
+		other.update(s.survey, time.Minute)
+		s.during(time.Minute, outage)
+		if err := other.recordSent(other.update(s.survey, time.Minute)); err != nil {
+			t.Fatal(err)
+		}
+		s.during(time.Hour, outage)
+		s.defers = false
+		s.during(20 * time.Second) // the other node restarts, and has yet to notice the outage again
+		s.during(10*time.Minute, outage)
+		s.want()
+		s.during(70 * time.Second)
+		s.want("outage ended")
+	})
+}
+
 func TestNoKindDisplacesAnother(t *testing.T) {
 	tell(t, func(s *story) {
 		more := view.Problem{What: "more", Kind: "origin NAME", Omitted: 1}
