@@ -28,7 +28,7 @@ func (n *node) clusterProblems(ctx context.Context) []view.Problem {
 func (n *node) problems() (all []view.Problem) {
 	if n.state.currentPhase() != phaseStarting && n.server != nil {
 		for name, p := range n.origin.Pools() {
-			state := n.originHealth(name, p)
+			state := n.originHealth(name, p.State())
 			failures := poolProblems("origin", name, state)
 			if len(failures) == 0 || failures[0].Level != view.Critical { // otherwise the origin is down
 				failures = append(failures, n.refreshes.problems(name)...)
@@ -157,24 +157,29 @@ func poolProblems(noun, name string, s pool.State) (all []view.Problem) {
 	return all
 }
 
-// recoveryDelay is how long no request to an endpoint must fail before indirect evidence shows that it works.
-const recoveryDelay = 10 * time.Second
+const (
+	// recoveryDelay is how long no request to an endpoint must fail before indirect evidence shows that it works.
+	recoveryDelay = 10 * time.Second
+	// avoidanceMax is how long load balancing may keep requests from a failing endpoint while another works.
+	avoidanceMax = time.Minute
+)
 
-// originHealth returns the state of an origin's pool as operators see it.
-func (n *node) originHealth(name string, p *pool.Pool) pool.State {
-	s := p.State()
+// originHealth returns a copy of an origin's state without the failures that are over.
+func (n *node) originHealth(name string, s pool.State) pool.State {
+	s.Endpoints = slices.Clone(s.Endpoints)
 	forgetOldFailures(s.Endpoints, time.Now(), func(t time.Time) bool { return n.peers != nil && n.peers.FetchedSince(name, t) })
 	return s
 }
 
 // forgetOldFailures clears the failed requests of endpoints that have worked since. A node that fetches through
 // others sends no request that could show this. Another node's fetch does not tell which endpoint works, so it
-// counts only if all seem to be down.
+// counts only if all seem to be down. A check that never failed proves nothing while the endpoint is avoided.
 func forgetOldFailures(endpoints []pool.EndpointState, now time.Time, peerFetchedSince func(time.Time) bool) {
 	allDown := !slices.ContainsFunc(endpoints, func(e pool.EndpointState) bool { why, _ := endpointFailure(&e); return why == "" })
 	for i := range endpoints {
 		e := &endpoints[i]
-		passedCheck := e.Probed && e.ProbeError == "" && e.ProbedAt.After(e.FailedAt)
+		avoided := !allDown && (now.Sub(e.FailedAt) < avoidanceMax || now.Before(e.OpenUntil))
+		passedCheck := e.Probed && e.ProbeError == "" && e.ProbedAt.After(e.FailedAt) && (!avoided || e.Since.After(e.FailedAt))
 		if now.Sub(e.FailedAt) >= recoveryDelay && (passedCheck || allDown && peerFetchedSince(e.FailedAt)) {
 			e.InRow, e.Breaker = 0, "closed"
 		}

@@ -99,6 +99,10 @@ func TestRecoveryWithoutOwnRequests(t *testing.T) {
 	checked.Probed, checked.ProbedAt = true, now
 	checkedBefore.Probed, checkedBefore.ProbedAt = true, now.Add(-time.Hour)
 	unhealthy.Probed, unhealthy.ProbedAt, unhealthy.Up, unhealthy.ProbeError = true, now, false, "answered 403"
+	ejected, avoided := checked, checked
+	ejected.OpenUntil, avoided.FailedAt = now.Add(time.Second), now.Add(-50*time.Second)
+	recovered := avoided
+	recovered.Since = now
 	healthy := pool.EndpointState{Address: "b", Up: true, Breaker: "closed"}
 	const down, oneDown = "origin web is down", "origin web: a is down"
 	for name, c := range map[string]struct {
@@ -112,6 +116,10 @@ func TestRecoveryWithoutOwnRequests(t *testing.T) {
 		"a recent failure":             {[]pool.EndpointState{failing}, now, down},
 		"one endpoint among several":   {[]pool.EndpointState{failed, healthy}, now, oneDown},
 		"a later check":                {[]pool.EndpointState{checked, healthy}, time.Time{}, ""},
+		"a check that never failed":    {[]pool.EndpointState{avoided, healthy}, now, oneDown},
+		"that of the only endpoint":    {[]pool.EndpointState{avoided}, time.Time{}, ""},
+		"a check that passes again":    {[]pool.EndpointState{recovered, healthy}, time.Time{}, ""},
+		"a check at an open breaker":   {[]pool.EndpointState{ejected, healthy}, time.Time{}, oneDown},
 		"an earlier check":             {[]pool.EndpointState{checkedBefore}, time.Time{}, down},
 		"a failed check beside a peer": {[]pool.EndpointState{unhealthy}, now, down},
 	} {
@@ -123,6 +131,13 @@ func TestRecoveryWithoutOwnRequests(t *testing.T) {
 		if got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
+	}
+}
+
+func TestRecoveryDoesNotChangeTheShownBreaker(t *testing.T) {
+	state := pool.State{Endpoints: []pool.EndpointState{{Up: true, Breaker: "open", Probed: true, ProbedAt: time.Now()}}}
+	if got := poolProblems("origin", "web", new(node).originHealth("web", state)); got != nil || state.Endpoints[0].Breaker != "open" {
+		t.Errorf("got %v and the breaker %s, want no problem and an open breaker", got, state.Endpoints[0].Breaker)
 	}
 }
 

@@ -19,6 +19,8 @@ const (
 	// another, they are forgotten.
 	refreshFailureSpan = 10 * time.Second
 	refreshFailureTTL  = 5 * time.Minute
+	// refreshProblemTTL ends the problem on a site that is too quiet to show its recovery.
+	refreshProblemTTL = 30 * time.Second
 )
 
 // refreshMonitor holds, by origin, the refreshes that have failed since its last successful fill.
@@ -61,7 +63,7 @@ func (m *refreshMonitor) problems(origin string) []view.Problem {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	f := m.byOrigin[origin]
-	if len(f.paths) < failedPathsMin || f.last.Sub(f.first) < refreshFailureSpan || time.Since(f.last) >= refreshFailureTTL {
+	if len(f.paths) < failedPathsMin || f.last.Sub(f.first) < refreshFailureSpan || time.Since(f.last) >= refreshProblemTTL {
 		return nil
 	}
 	detail := fmt.Sprintf("status %d for several stored paths, and no success; clients may get stale responses", f.status)

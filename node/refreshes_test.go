@@ -23,9 +23,11 @@ func TestFailingRefreshes(t *testing.T) {
 			{"a scanner", "/%d.php", 60, 500, false, false},
 			{"a short deploy", "/%d", 8, 500, true, false},
 			{"an outage", "/%d", 8, 500, true, true},
-			{"a scanner in the outage", "/%d.php", 60, 404, false, true},
+			{"a scanner in the outage", "/%d.php", 20, 404, false, true},
 			{"a recovery", "/%d", 1, 200, false, false},
 			{"another outage", "/%d", 20, 500, true, true},
+			{"a deploy that ends on a quiet site", "/%d.php", 30, 404, false, false},
+			{"a rare visitor, if the outage goes on", "/%d", 1, 500, true, true},
 			{"no more refreshes", "/%d.php", 300, 404, false, false},
 			{"another short deploy", "/%d", 8, 500, true, false},
 		} {
