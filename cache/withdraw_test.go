@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -82,25 +83,27 @@ func TestRefusedCrawlerChangesNothingInAnOutage(t *testing.T) {
 }
 
 func TestConfirmationsAreAnonymousAndLimited(t *testing.T) {
-	withFixture(t, func(t *testing.T, b *fixture) {
-		b.setOrigin(scriptedResponse([]byte("200\nCache-Control: max-age=1, stale-if-error=600\n\npost")))
-		b.get("/a", "")
-		time.Sleep(2 * time.Second)
-		confirmations := 0
-		b.setOrigin(behindFirewall("403\n\n", func(r *http.Request) (*http.Response, error) {
-			if confirmations++; r.Header.Get("X-Forwarded-For") != "" {
-				t.Errorf("a confirmation has the header %v, want no client address", r.Header)
+	for delay, want := range map[string]int32{"0s": 3, "30s": 1} {
+		withFixture(t, func(t *testing.T, b *fixture) {
+			b.setOrigin(scriptedResponse([]byte("200\nCache-Control: max-age=1, stale-if-error=600\n\npost")))
+			b.get("/a", "")
+			time.Sleep(2 * time.Second)
+			var confirmations atomic.Int32
+			b.setOrigin(behindFirewall("403\n\n", func(r *http.Request) (*http.Response, error) {
+				if confirmations.Add(1); r.Header.Get("X-Forwarded-For") != "" {
+					t.Errorf("a confirmation has the header %v, want no client address", r.Header)
+				}
+				return scriptedResponse([]byte("502\nX-Delay: " + delay + "\n\n"))(r)
+			}))
+			for range 30 {
+				b.do(t.Context(), b.request("GET", "/a", crawler...))
+				time.Sleep(100 * time.Millisecond)
 			}
-			return scriptedResponse([]byte("502\n\n"))(r)
-		}))
-		for range 30 {
-			b.do(t.Context(), b.request("GET", "/a", crawler...))
-			time.Sleep(100 * time.Millisecond)
-		}
-		if confirmations != 3 {
-			t.Errorf("%d confirmations in three seconds, want 3", confirmations)
-		}
-	})
+			if got := confirmations.Load(); got != want {
+				t.Errorf("%d confirmations in three seconds at an origin that needs %s, want %d", got, delay, want)
+			}
+		})
+	}
 }
 
 func TestWithdrawalReachesAFetchThatFailsLater(t *testing.T) {
