@@ -4,6 +4,7 @@ package e2e
 // body carries a stamp that identifies its resource, its variant and the rights needed to read it.
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"net/http"
@@ -174,6 +175,14 @@ func (o *comboOracle) findOtherVisitorsData(v *comboVisit, text string) string {
 
 func (o *comboOracle) checkOriginRequest(s *comboSite, got *comboRequest) {
 	v, text := o.visitOf(got), fmt.Sprintln(got.method, got.target(), got.header, got.body)
+	if got.header.Get("User-Agent") == "edge-revalidation" { // it confirms a refusal, and must be nobody's
+		o.coverage.get("confirmation").Add(1)
+		v = &comboVisit{visitor: new(comboVisitor)}
+		if problem := cmp.Or(o.findOtherVisitorsData(v, text), findTicket(text), got.header.Get("Cookie")); problem != "" {
+			o.addFinding(comboFinding{s, checkIsolation, "a confirmation with " + problem, fmt.Sprintf("%.2000q", text)})
+		}
+		return
+	}
 	if v == nil || v.site != s {
 		o.addFinding(comboFinding{s, checkIsolation, "an origin request that no visitor of this site sent", fmt.Sprintf("%.2000q", text)})
 		return

@@ -176,6 +176,9 @@ func probeOutages(d dice, s *comboSite) {
 			s.send(memberA.withProtocol(protocol), outage[0].withProtocol(protocol))
 		}
 	}})
+	// Each refusal causes a confirmation, which the origin accepts.
+	s.serve(comboResource{path: "/refused", header: stale,
+		beforeProbes: sendInOrder(guestC, memberA.with(outageHeader, "403"), outage[0], guestC.with(outageHeader, "403"), outage[1])})
 	// The members' version is private, so only the guests' version may be served during the outage.
 	s.serve(comboResource{path: "/home", header: stale, reads: readsSession, respond: sendWithMemberHeaders("Cache-Control", "private, max-age=60"),
 		beforeProbes: sendInOrder(guestC, sessionA, outage[0])})
