@@ -74,6 +74,9 @@ func (x *exchange) recordHitForMiss(key, why string) {
 
 // hitForMissReason returns why a recent response for key was not stored; "" if none is known.
 func (x *exchange) hitForMissReason(key string) string {
+	if x.leadersReason != "" {
+		return x.leadersReason
+	}
 	why := x.cache.hitForMissReason(key)
 	if x.r.Preload || why == policy.DetailCookie && (x.peerWriter != nil || !cachekey.SendsUnkeyedCookies(x.r) || x.cache.hasFill(key)) {
 		return "" // see guest.go

@@ -145,6 +145,25 @@ func TestSlowOriginIsAskedOnce(t *testing.T) {
 	}
 }
 
+// A guest waits for a member's fetch, and then needs its own.
+func TestResponseToFollowerOfPrivateFetchIsStored(t *testing.T) {
+	withFixture(t, func(t *testing.T, b *fixture) {
+		b.setOrigin(scriptedResponse([]byte("200\nCache-Control: private\nX-Delay: 2s\n\nmember")))
+		var clients sync.WaitGroup
+		b.startGet(&clients, new(recorder), "/a")
+		time.Sleep(time.Second)
+		b.setOrigin(scriptedResponse([]byte("200\nCache-Control: max-age=600\n\nguest")))
+		follower := b.startGet(&clients, new(recorder), "/a")
+		clients.Wait()
+		next := b.startGet(&clients, new(recorder), "/a")
+		clients.Wait()
+		if follower.body.String() != "guest" || next.body.String() != "guest" {
+			t.Errorf("the guests got %q and %q, want their own page", &follower.body, &next.body)
+		}
+		b.wantOriginRequests(2)
+	})
+}
+
 func TestSlowOriginConfirmsSlicesOnce(t *testing.T) {
 	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
 		b, o := newRangeFixture(t, 2*sliceBytes, disk)

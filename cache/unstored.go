@@ -16,12 +16,9 @@ import (
 	"edgecdn/proxy"
 )
 
-// sendUnstored gives the response to the fill's leader. All other requests are passed.
-func (x *exchange) sendUnstored(f *fill, leader bool) {
-	var resp *proxy.Response
-	if leader {
-		resp = f.leader.unstored.Swap(nil)
-	}
+// sendUnstored gives the response to the fill's leader.
+func (x *exchange) sendUnstored(f *fill) {
+	resp := f.leader.unstored.Swap(nil)
 	if resp == nil {
 		x.pass(f.lookup.fwd, detailHitForMiss)
 		return
