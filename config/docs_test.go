@@ -177,8 +177,8 @@ func oneLineYAML(t *testing.T, n *yaml.Node) string {
 	return strings.TrimSpace(string(out))
 }
 
-// generateReference returns one table for each block, and an example unless the defaults show a value for
-// every key.
+// generateReference returns one table for each block, and an example of its maps: their type does not show
+// what the names and values look like.
 func generateReference(t *testing.T) []byte {
 	text, err := os.ReadFile("testdata/every-key.yaml")
 	if err != nil {
@@ -189,7 +189,7 @@ func generateReference(t *testing.T) []byte {
 	}
 	examples, defaults := parseYAML(t, text), parseYAML(t, defaultsOf(t))
 	var blocks []string
-	rows, needsExample := make(map[string]string), make(map[string]bool)
+	rows, mapKeys := make(map[string]string), make(map[string][]string)
 	for _, k := range keys(reflector(t).CommentMap) {
 		if nodeAtPath(examples, k.path()) == nil {
 			t.Errorf("testdata/every-key.yaml has no %s", k.path())
@@ -200,10 +200,9 @@ func generateReference(t *testing.T) []byte {
 		if rows[k.block] == "" {
 			blocks = append(blocks, k.block)
 		}
-		row := referenceRow(t, k, oneLineYAML(t, nodeAtPath(defaults, k.path())))
-		rows[k.block] += row
-		if shownDefault := strings.Split(row, "|")[3]; !strings.HasPrefix(shownDefault, "`") {
-			needsExample[k.block] = true
+		rows[k.block] += referenceRow(t, k, oneLineYAML(t, nodeAtPath(defaults, k.path())))
+		if k.table == "" && strings.HasSuffix(typeDisplayName(k.typ), " map") {
+			mapKeys[k.block] = append(mapKeys[k.block], k.name)
 		}
 	}
 	var out bytes.Buffer
@@ -216,7 +215,7 @@ func generateReference(t *testing.T) []byte {
 			fmt.Fprintf(&out, "%s `%s`\n\n", level, tableTitle(block))
 		}
 		fmt.Fprintf(&out, "|Key|Type|Default|Reloadable|Description|\n|---|---|---|---|---|\n%s\n", rows[block])
-		if text := blockExample(t, examples, block); text != "" && needsExample[block] {
+		if text := blockExample(t, examples, block, mapKeys[block]); text != "" {
 			fmt.Fprintf(&out, "Example: `%s`\n\n", text)
 		}
 	}
@@ -273,8 +272,8 @@ func tableTitle(block string) string {
 	return strings.TrimSuffix(strings.TrimSuffix(block, "[]"), ".NAME")
 }
 
-// blockExample returns the first few one-line keys that examples has for a block.
-func blockExample(t *testing.T, examples *yaml.Node, block string) string {
+// blockExample returns the values that examples has for the named keys of a block.
+func blockExample(t *testing.T, examples *yaml.Node, block string, names []string) string {
 	n := nodeAtPath(examples, block)
 	if n == nil {
 		return ""
@@ -282,7 +281,7 @@ func blockExample(t *testing.T, examples *yaml.Node, block string) string {
 	var pairs []string
 	for pair := range slices.Chunk(n.Content, 2) {
 		flow := yaml.Node{Kind: yaml.MappingNode, Style: yaml.FlowStyle, Content: pair}
-		if len(pairs) < 5 && oneLineYAML(t, pair[1]) != "" {
+		if slices.Contains(names, pair[0].Value) {
 			text := oneLineYAML(t, &flow)
 			pairs = append(pairs, text[1:len(text)-1])
 		}
