@@ -135,10 +135,10 @@ func (n *node) announcePhase() {
 		phase = cluster.Joining
 	case n.state.phaseName() == phaseDraining.String():
 		phase = cluster.Draining
-	case fenced:
-		phase = cluster.Fenced
 	case n.sitesNotReadyReason() != "", n.copyingCertificates():
 		phase = cluster.Joining
+	case fenced: // last, because DNS may use a fenced node
+		phase = cluster.Fenced
 	}
 	n.cluster.SetPhase(phase)
 }
