@@ -65,11 +65,10 @@ func editsFor(t *testing.T, o *sampleOrigin) (valid map[string]string, others ma
 
 // After any edit, a restart either succeeds or leaves the old process serving. No request fails in either case.
 func TestRestartAfterRandomEdits(t *testing.T) {
+	full(t)
 	t.Parallel()
-	o, random, rounds := startOrigin(t), rand.New(rand.NewPCG(testseed.For(t), 0)), 15
-	if os.Getenv("EDGE_FULL") != "" {
-		rounds = 80
-	}
+	const rounds = 80
+	o, random := startOrigin(t), rand.New(rand.NewPCG(testseed.For(t), 0))
 	running, others := editsFor(t, o)
 	slots := slices.Sorted(maps.Keys(running))
 	render := func(values map[string]string) string {
