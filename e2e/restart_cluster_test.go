@@ -8,25 +8,27 @@ import (
 	"time"
 )
 
-// During a restart in a cluster, both processes honour a purge, DNS keeps answering and the node keeps
-// its identity.
-func TestRestartInCluster(t *testing.T) {
-	o, names := countingOrigin(t), freeAddress(t)
-	var nodes []*clusterNode
-	var files []string
+// startRestartablePair starts a cluster of two nodes, and returns their files. The first also gets the keys in more.
+func startRestartablePair(t *testing.T, o *sampleOrigin, more string) (nodes []*clusterNode, files []string) {
 	for i := range 2 {
 		m := &clusterNode{name: fmt.Sprint("n", i), listen: freeAddress(t), client: http.DefaultClient}
 		nodes = append(nodes, m)
 		text := restartConfigFor(o) + fmt.Sprintf("node: %s\ncluster: {listen: %q, seeds: [%q], secrets: [0123456789abcdef], preset: wan, public: [192.0.2.%d]}\n",
 			m.name, m.listen, nodes[0].listen, i+1)
-		if i == 0 {
-			text += fmt.Sprintf("dns: {listen: [%q], zones: [{name: cdn.example, name_servers: [ns1.example.net], dynamic: [{name: www}]}]}\n", names)
-		}
-		n, file := startRestartable(t, text)
-		m.node, files = n, append(files, file)
+		n, file := startRestartable(t, text+more)
+		m.node, files, more = n, append(files, file), ""
 	}
-	n, other := nodes[0], nodes[1]
 	awaitCluster(t, nodes)
+	return nodes, files
+}
+
+// During a restart in a cluster, both processes honour a purge, DNS keeps answering and the node keeps
+// its identity.
+func TestRestartInCluster(t *testing.T) {
+	names := freeAddress(t)
+	nodes, files := startRestartablePair(t, countingOrigin(t),
+		fmt.Sprintf("dns: {listen: [%q], zones: [{name: cdn.example, name_servers: [ns1.example.net], dynamic: [{name: www}]}]}\n", names))
+	n, other := nodes[0], nodes[1]
 	clients := map[string]func() error{"DNS over UDP": dnsClient("udp", names, 1), "DNS over TCP": dnsClient("tcp", names, 1)}
 	eventually(t, "DNS has addresses", func() bool { return clients["DNS over UDP"]() == nil })
 	for _, m := range nodes {
@@ -76,4 +78,30 @@ func TestRestartInCluster(t *testing.T) {
 		receipt, complete := n.purgeAndWait(t, `{"all": true}`, "1s")
 		return complete && receipt.stateOf("renamed") != "" && strings.Contains(n.output.String(), "a node has left")
 	})
+}
+
+// A restart during an incident must not hide the survivor's cache. Under a new name the node is another
+// member, for which no purge has waited.
+func TestRestartBesideADeadNodeKeepsTheCache(t *testing.T) {
+	full(t)
+	t.Parallel()
+	nodes, files := startRestartablePair(t, countingOrigin(t), "")
+	n := nodes[0]
+	nodes[1].killAll()
+	var kept int
+	eventually(t, "a response is on disk", func() bool {
+		kept, _ = n.fetch(t, "/kept")
+		return metricSum(t, n.node, "edge_store_objects", `tier="disk"`) > 0
+	})
+	http.DefaultClient.CloseIdleConnections() // they would reach the old process
+	n.restart(t)
+	if got, _ := n.fetch(t, "/kept"); got != kept || n.phase(t) != "serving" {
+		t.Errorf("got response %d in phase %s, want %d from the cache of a serving node", got, n.phase(t), kept)
+	}
+	writeFile(t, files[0], strings.Replace(readText(t, files[0]), "node: n0", "node: renamed", 1))
+	http.DefaultClient.CloseIdleConnections()
+	n.restart(t)
+	if got := n.phase(t); got != "fenced" {
+		t.Errorf("under a new name the node is %s, want fenced", got)
+	}
 }

@@ -20,7 +20,7 @@ func (n *node) openReplicator(cfg *config.Config) {
 	n.loadCluster(cfg)
 	n.replicator = purge.NewReplicator(n.purges, n.cache.Purges(), purgeMesh{n}, len(cfg.Cluster.Seeds) == 0, n.log)
 	n.cluster.Handle(purgeMessageKind, n.replicator.Receive)
-	n.replicator.Begin()
+	n.replicator.Begin(n.restarts.inheritedState.CaughtUp)
 	n.openPeers(cfg)
 }
 

@@ -151,10 +151,11 @@ func (n *node) handOver(drainExtension context.Context, next handover.Identity) 
 	state.Drained = n.state.drainedByOperator.Load()
 	n.streams.HandOver()
 	n.server.HandOver(drainExtension)
+	sameMember := n.cluster != nil && next.Member == clusterIdentity(n.reloader.Current())
 	if n.cluster != nil {
 		state.Alone = !allPeersReported(n.cluster.Members())
 		n.restarts.membersAtHandover.Store(new(n.membersAsDNSNodes()))
-		if next.Member == clusterIdentity(n.reloader.Current()) { // with a new identity, the old member must leave
+		if sameMember { // with a new identity, the old member must leave
 			n.cluster.HandOver()
 		}
 	}
@@ -162,6 +163,7 @@ func (n *node) handOver(drainExtension context.Context, next handover.Identity) 
 	n.restarts.handedOver.Store(true)
 	n.cache.Retire(n.postInvalidation)
 	n.tasks.cluster.stop()
+	state.CaughtUp = sameMember && n.state.outOfServiceReason.Load() == nil && n.replicator.CaughtUp()
 	n.invalidations.Close()
 	if err := errors.Join(n.store.HandOver(), n.purges.Close()); err != nil {
 		n.log.Error("restart: cannot close the store cleanly; the new process will recover it", "err", err)

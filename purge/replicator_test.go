@@ -124,7 +124,7 @@ func startReplicator(t *testing.T, h *fakeCluster, name string, fsys *memFS) *re
 	h.nodes[name] = n
 	h.mu.Unlock()
 	s := NewReplicator(l, c, n, false, nil)
-	s.Begin()
+	s.Begin(false)
 	ctx, cancel := context.WithCancel(context.Background())
 	var all sync.WaitGroup
 	all.Go(func() { _ = l.Run(ctx) })
@@ -256,7 +256,7 @@ func TestReplicator(t *testing.T) {
 func TestReplicatorWithoutCluster(t *testing.T) {
 	n := startNode(t, smallTuning(newMemFS(1)), &fakeStore{})
 	s := NewReplicator(n.Log, n.cache, nil, true, nil)
-	s.Begin()
+	s.Begin(false)
 	made, err := n.purgeURL(urlOf(1))
 	if err != nil {
 		t.Fatal(err)

@@ -59,6 +59,16 @@ func (s *sim) stopCleanly(which ...int) {
 	}
 }
 
+// handOver is edge restart on several nodes at the same moment.
+func (s *sim) handOver(which ...int) {
+	for _, i := range which {
+		s.crash(s.nodes[i], false)
+	}
+	for _, i := range which {
+		s.startProcess(s.nodes[i], s.nodes[i].machine.isCaughtUp())
+	}
+}
+
 // spreadDepartures is the gossip about arrivals and departures among the nodes that are connected.
 func (s *sim) spreadDepartures() {
 	for range s.nodes {
@@ -124,16 +134,21 @@ func (s *sim) exchangeMembers(a, b *simNode) {
 
 // recordGuaranteeForAll records that a converged receipt covers every member known to the reporting
 // node or its reachable peers. If a departed node is running again, it covers what that node fetched
-// before its start.
+// before its start, unless one was synced too early to learn of the purge, and so may lift fences without it.
 func (s *sim) recordGuaranteeForAll(by *simNode, p *simPurge, departed map[string]bool) {
 	s.receiptsWithLeftCount += min(1, len(departed))
+	returnedEarlier := slices.ContainsFunc(s.nodes, func(n *simNode) bool {
+		return departed[n.name] && n.up && n.machine.synced && !n.machine.isAppliedOrInFlight(p.source)
+	})
 	for _, member := range s.nodes {
 		if member != by && !by.reachable[member.name] {
 			continue
 		}
 		for name := range member.members {
 			covered := *p
-			if n := s.byName[name]; departed[name] && n.up {
+			if n := s.byName[name]; departed[name] && returnedEarlier {
+				continue
+			} else if departed[name] && n.up {
 				covered.createdAt = min(p.createdAt, n.startedAt)
 			}
 			s.recordPurgeGuarantee(name, &covered)

@@ -157,7 +157,9 @@ func (s *sim) afterIfAlive(n *simNode, d time.Duration, do func()) {
 	})
 }
 
-func (s *sim) start(n *simNode) {
+func (s *sim) start(n *simNode) { s.startProcess(n, false) }
+
+func (s *sim) startProcess(n *simNode, caughtUp bool) {
 	tune := smallTuning(n.fsys)
 	if s.receiptsKept > 0 {
 		tune.receiptsMin, tune.segmentBytes = s.receiptsKept, 16<<10
@@ -184,6 +186,7 @@ func (s *sim) start(n *simNode) {
 	}
 	l.onCommit = func(batch []*pendingPurge) { n.batch = append(n.batch, batch...) }
 	n.machine = newMachine(l, s.cfg, s.standalone, l.Fresh(), l.Stats())
+	n.machine.inherit(caughtUp)
 	s.checkRecoveredState(n)
 	n.reachable, n.discoveringPeers = map[string]bool{}, !s.standalone
 	if l.Fresh() {

@@ -43,6 +43,20 @@ func (m *machine) updateSynced() {
 	m.synced, m.syncTargets = true, nil
 }
 
+// isCaughtUp reports whether a process that takes over from this one may start synced. The node stays a
+// member meanwhile, so no purge converges without it.
+func (m *machine) isCaughtUp() bool {
+	for _, t := range m.unconfirmedLogs {
+		if t.number < t.highestKnownNumber {
+			return false
+		}
+	}
+	return m.synced && !m.fenced
+}
+
+// inherit takes the previous process's isCaughtUp. That says nothing about a log that was lost since.
+func (m *machine) inherit(caughtUp bool) { m.synced = caughtUp && !m.startedEmpty }
+
 // describeFence returns the reason for the fence and, if only an operator can end a wait, the remedy.
 func (m *machine) describeFence() string {
 	if !m.startupFence || m.synced || m.syncTargets != nil || m.comparedWithSynced {

@@ -175,7 +175,50 @@ func TestRoutineRestartsNeedNoOperator(t *testing.T) {
 	}
 }
 
-// runMaintenance stops and starts groups of nodes during purges, crashes and partitions.
+func TestHandoverDoesNotWaitForADeadNode(t *testing.T) {
+	for _, survivors := range [][]int{{1}, {1, 2}} {
+		s := newWarmSim(t, 1+len(survivors))
+		s.crashNodes(0)
+		s.runChecked(4 * time.Second)
+		for range 2 {
+			s.handOver(survivors...)
+			s.check("the new processes start unfenced", s.noneFenced())
+			s.runChecked(10 * time.Second)
+			s.check("they stay unfenced", s.noneFenced())
+		}
+	}
+}
+
+func TestHandoverLiftsNoFence(t *testing.T) {
+	for name, story := range map[string]func(*sim){
+		"the node is fenced": func(s *sim) {
+			s.startNodes(1, 2)
+			s.runChecked(10 * time.Second)
+			s.handOver(1, 2)
+		},
+		"its peer is new": func(s *sim) {
+			s.nodes[2].fsys = newMemFS(7)
+			s.startNodes(1, 2)
+			s.runChecked(10 * time.Second)
+			s.handOver(2)
+		},
+		"its peer loses its log in the handover": func(s *sim) {
+			s.nodes[2].fsys = newMemFS(7)
+			s.startProcess(s.nodes[2], true)
+			s.startNodes(1)
+		},
+	} {
+		s := newWarmSim(t, 3)
+		s.stopCleanly(1, 2)
+		s.purgeAlone(0)
+		s.stopCleanly(0)
+		story(s)
+		s.runChecked(10 * time.Second)
+		s.check("the fence stays if "+name, s.allFenced(1))
+	}
+}
+
+// runMaintenance stops, starts and restarts groups of nodes during purges, crashes and partitions.
 func runMaintenance(t *testing.T, seed uint64) *sim {
 	s := newSim(t, seed, 3+int(seed%3))
 	s.sharing = simSharing{rng: rand.New(rand.NewPCG(seed, 5))}
@@ -200,6 +243,8 @@ func runMaintenance(t *testing.T, seed uint64) *sim {
 			s.partition(some(true)...)
 		case k < 11:
 			s.partition()
+		case k > 197:
+			s.handOver(some(true)...)
 		case !n.up:
 		case k == 11:
 			s.crash(n, true)

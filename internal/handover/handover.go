@@ -39,7 +39,8 @@ type State struct {
 	TicketKeys     [][32]byte `json:"ticket_keys"`
 	TicketsRotated time.Time  `json:"tickets_rotated"`
 	Drained        bool       `json:"drained"`
-	Alone          bool       `json:"alone"` // no other node was reachable
+	Alone          bool       `json:"alone"`     // no other node was reachable
+	CaughtUp       bool       `json:"caught_up"` // the same member continues, and needs no fence
 }
 
 // Identity describes the new process.
