@@ -61,5 +61,5 @@ func (l *limitListener) closeUnused() {
 func (l *limitListener) hasNoConns() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return len(l.conns) == 0
+	return len(l.conns) == 0 && !l.accepting.Load()
 }

@@ -19,6 +19,7 @@ const connectionsMax = 256
 type limitListener struct {
 	net.Listener
 	refusedConns *atomic.Uint64
+	accepting    atomic.Bool // Accept may have a connection that is not yet in conns
 
 	mu    sync.Mutex
 	conns []*trackedConn // least recently used first
@@ -32,6 +33,8 @@ type trackedConn struct {
 }
 
 func (l *limitListener) Accept() (net.Conn, error) {
+	l.accepting.Store(true)
+	defer l.accepting.Store(false)
 	for {
 		conn, err := l.Listener.Accept()
 		if err != nil {
