@@ -29,7 +29,8 @@ func (v *comboVisit) checkTicket(got *comboResponse, text string) string {
 		return findTicket(text)
 	}
 	v.site.round.coverage.get("ticket").Add(1)
-	if fmt.Sprint(got.Header["Cache-Control"], got.Header["Cdn-Cache-Control"]) != "[no-store] []" {
+	// A cookie that the login service renews adds "private".
+	if c := fmt.Sprint(got.Header["Cache-Control"], got.Header["Cdn-Cache-Control"]); c != "[no-store] []" && c != "[private, no-store] []" {
 		return "a ticket that another cache may store"
 	}
 	if _, twice := v.site.round.oracle.tickets.LoadOrStore(setCookiePair(&got.Response), true); twice {
