@@ -3,7 +3,6 @@ package node
 import (
 	"os"
 	"regexp"
-	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -57,8 +56,8 @@ func TestAlertsOnOneEventUseSeriesThatStartAtZero(t *testing.T) {
 		t.Fatal("found no counters in the alerts, want some")
 	}
 	for _, m := range counters {
-		row := string(regexp.MustCompile("(?m)^\\| `" + m[1] + "` .*").Find(reference))
-		if row == "" || strings.Contains(row, "`origin`") || strings.Contains(row, "`host`") {
+		row := string(regexp.MustCompile("(?m)^\\| `" + m[1] + "(\\{.*?\\})?`").Find(reference))
+		if row == "" || regexp.MustCompile(`[{, ](origin|host)[,}]`).MatchString(row) {
 			t.Errorf("an alert counts %s, whose row is %q, want a metric without the labels origin and host", m[1], row)
 		}
 	}
