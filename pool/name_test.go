@@ -130,6 +130,8 @@ func TestDialSurvivesTheResolver(t *testing.T) {
 		w.wantDial("192.0.2.1", 0)
 		<-time.After(5 * time.Second)
 		w.wantDial("192.0.2.2", time.Second)
+		w.mu.Lock()
+		defer w.mu.Unlock()
 		if w.lookups != 3 {
 			w.Errorf("%d lookups, want 3: overlapping dials share one", w.lookups)
 		}
