@@ -71,7 +71,7 @@ func TestLiveVideo(t *testing.T) {
 	healthy.Store(true)
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		if !healthy.Load() {
-			w.WriteHeader(http.StatusServiceUnavailable)
+			<-r.Context().Done()
 		}
 		io.WriteString(w, "packager")
 	})
@@ -215,8 +215,9 @@ func testFrozenPackager(t *testing.T, tiers []videoTier, healthy *atomic.Bool) {
 			io.WriteString(w, "late"[max(0, sentFirst[path]):])
 		})
 		viewers.Go(func() {
-			if got := v.read(4*waitTimeout, path); got != "late" {
-				t.Errorf("%s%s: the first viewer got %q, want the late response", v.name, path, got)
+			got := v.read(4*waitTimeout, path)
+			if sentFirst[path] < 0 && got != "standby" || got == "late" {
+				t.Errorf("%s%s: the first viewer got %q, want the standby's response, or an error after the header", v.name, path, got)
 			}
 		})
 	})
