@@ -22,6 +22,8 @@ import (
 
 const simWebPort, simAdminPort, simClusterPort, simOriginPort = 80, 8081, 7946, 9000
 
+const simDiskBytes = 64 << 20 // as in simConfig
+
 // The retry budget is out of reach, so that a failure which a retry could have hidden is a fault.
 const simConfig = `
 node: {name}
@@ -109,7 +111,7 @@ func (s *sim) build(r *rand.Rand) {
 		for k, other := range s.nodes {
 			link(other.ip, sites[k])
 		}
-		s.nodes, s.out[n.name] = append(s.nodes, n), false
+		s.nodes = append(s.nodes, n)
 	}
 	for _, e := range s.endpoints {
 		e.serve()

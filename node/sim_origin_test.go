@@ -52,6 +52,7 @@ type simPage struct {
 	// Until mayDropUntil, all nodes have a reason to drop the page.
 	mayDropUntil time.Time
 	unstorableAt time.Time // the latest response that could not be stored
+	privateAt    time.Time // the latest private one, after which nobody waits for a minute
 	fetches      []simFetch
 	events       []string
 }
@@ -243,7 +244,7 @@ func (e *simEndpoint) render(p *simPage, r *http.Request, h http.Header) (status
 	recipient := ""
 	switch {
 	case isPrivate:
-		recipient = id
+		recipient, p.privateAt = id, time.Now()
 		h.Set("X-For", id)
 		h.Set("Cache-Control", "private")
 	case p.ttl == 0:

@@ -172,7 +172,7 @@ func (s *sim) visit(r *rand.Rand, n *simNode, p *simPage) {
 		h.Set("Range", fmt.Sprintf("bytes=%d-%d", v.first, v.last))
 	}
 	v.simVariant = p.variant(h)
-	s.locked(func() { v.held = n.copies[v.simVariant] })
+	s.locked(func() { s.judgeArrival(v) })
 	s.running.Go(func() {
 		s.exchange(&v.simExchange, v.read)
 		s.locked(func() { s.judgeVisit(v) })
@@ -261,11 +261,18 @@ func (s *sim) traffic(r *rand.Rand, d time.Duration) {
 	}
 }
 
+// crowd ends a lull, in which pages expire, with many visitors at once. Each wants one page and some of the small ones.
 func (s *sim) crowd(r *rand.Rand) {
+	time.Sleep(spread(r, 2*time.Second, 15*time.Second))
 	p, count := pick(r, s.pages...), spread(r, 4, 20)
 	s.say("  %d visitors for %s", count, p.path)
 	for range count {
-		s.visit(r, s.someNode(r), p)
+		n := s.someNode(r)
+		for _, other := range s.pages {
+			if other == p || other.size <= simSmallMax && r.IntN(3) > 0 {
+				s.visit(r, n, other)
+			}
+		}
 		time.Sleep(spread(r, time.Microsecond, simLatency))
 	}
 }
@@ -368,12 +375,18 @@ func (s *sim) fillDisk(r *rand.Rand) {
 	for range count {
 		s.requests++
 		req, _ := http.NewRequest(http.MethodGet, fmt.Sprint("http://other.example.com/", s.requests), nil)
-		x, isStored := &simExchange{node: n, req: req, began: time.Now()}, false
+		x, isStored, hasFailed := &simExchange{node: n, req: req, began: time.Now()}, false, false
 		for try := 0; try < 3 && !isStored; try++ { // a full disk admits only files that are requested again
 			s.exchange(x, discardBody)
 			isStored = strings.Contains(x.header.Get("Cache-Status"), "stored")
+			hasFailed = hasFailed || x.err != nil || x.status != http.StatusOK
 		}
-		s.locked(func() { s.check(oracleAdmits, isStored || !s.originIsCalm(x.began), nil, "%s", s.describe(x)) })
+		s.locked(func() {
+			if s.otherFiles++; s.originIsCalm(x.began) || !hasFailed {
+				s.count(oracleAdmits, s.otherFiles*simOtherFileBytes > simDiskBytes)
+				s.require(oracleAdmits, isStored, nil, "%s", s.describe(x))
+			}
+		})
 		s.traffic(r, 500*time.Millisecond)
 	}
 	s.locked(func() { n.mayDropUntil = time.Now().Add(simSlack) })
