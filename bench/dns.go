@@ -20,20 +20,16 @@ import (
 	"strings"
 	"time"
 
-	"github.com/maxmind/mmdbwriter"
-	"github.com/maxmind/mmdbwriter/mmdbtype"
 	"github.com/miekg/dns"
 	"golang.org/x/sync/errgroup"
 )
 
 const (
-	dnsName        = "www.bench.test."
-	dnsMapNetworks = 1_000_000 // entries in the large map
-	dnsCityRecords = 300_000   // entries in the city database
-	dnsLoadText    = "dnsperf, 100 queries outstanding, each with EDNS and the client's /24. The answer is one of six addresses in three locations."
+	dnsName     = siteName + "."
+	dnsLoadText = "dnsperf, 100 queries outstanding, each with EDNS and the client's /24. The answer is one of six addresses in three locations."
 )
 
-// dnsRows returns the rows of the DNS topics. Their connections field is the number of distinct client
+// dnsRows returns the rows of the DNS topic. Their connections field is the number of distinct client
 // networks.
 func dnsRows() []row {
 	return []row{
@@ -44,7 +40,7 @@ func dnsRows() []row {
 
 // measureDNS runs the dns topic, which compares edge, miekg/dns and gdnsd.
 func measureDNS(ctx context.Context, s *suite, t *benchmarkTopic) (*result, error) {
-	edge, err := s.startEdgeDNS(ctx, "edge-dns", "")
+	edge, err := s.startEdgeDNS(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -56,30 +52,8 @@ func measureDNS(ctx context.Context, s *suite, t *benchmarkTopic) (*result, erro
 	if err != nil {
 		return nil, err
 	}
-	return s.compareDNSServers(ctx, t, edge, plain, gdnsd)
-}
-
-// measureDNSMap runs the dns-map topic, which compares edge with and without large location data.
-func measureDNSMap(ctx context.Context, s *suite, t *benchmarkTopic) (*result, error) {
-	placesConfig, err := s.writeLocationData()
-	if err != nil {
-		return nil, err
-	}
-	large, err := s.startEdgeDNS(ctx, "edge-dns-map", placesConfig)
-	if err != nil {
-		return nil, err
-	}
-	small, err := s.startEdgeDNS(ctx, "edge-dns-small", "")
-	if err != nil {
-		return nil, err
-	}
-	large.name, small.name = "with both", "without"
-	return s.compareDNSServers(ctx, t, large, small)
-}
-
-func (s *suite) compareDNSServers(ctx context.Context, t *benchmarkTopic, servers ...*server) (*result, error) {
 	measured := *t
-	measured.customMeasure, measured.servers, measured.rows = nil, servers, dnsRows()
+	measured.customMeasure, measured.servers, measured.rows = nil, []*server{edge, plain, gdnsd}, dnsRows()
 	measured.prepare, measured.load = prepareDNS, loadDNS
 	r, err := s.measure(ctx, &measured)
 	if err != nil {
@@ -98,7 +72,8 @@ func (s *suite) compareDNSServers(ctx context.Context, t *benchmarkTopic, server
 var dnsVersion = regexp.MustCompile(`(?i)version (\d+\.\d+\.\d+)`)
 
 // startEdgeDNS starts an edge that serves only DNS.
-func (s *suite) startEdgeDNS(ctx context.Context, name, extraConfig string) (*server, error) {
+func (s *suite) startEdgeDNS(ctx context.Context) (*server, error) {
+	const name = "edge-dns"
 	address, err := freeAddress()
 	if err != nil {
 		return nil, err
@@ -108,7 +83,7 @@ func (s *suite) startEdgeDNS(ctx context.Context, name, extraConfig string) (*se
 		config += fmt.Sprintf("    - {name: n%d, site: s%d, place: \"%d,%d\", addresses: [198.51.100.%d]}\n", i, i/2, 50-40*(i/2), -80+90*(i/2), i+1)
 	}
 	file := filepath.Join(s.dir, name+".yaml")
-	if err := os.WriteFile(file, []byte(config+extraConfig), 0o600); err != nil {
+	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
 		return nil, err
 	}
 	p, err := s.run(ctx, name, dnsProbe(address), s.edgePath, "dns", "--config", file)
@@ -128,50 +103,6 @@ dns:
       dynamic: [{name: www, answers: 1}]
   nodes:
 `
-
-// writeLocationData writes a network map and a city database, and returns the configuration that loads
-// them.
-func (s *suite) writeLocationData() (string, error) {
-	table, database := filepath.Join(s.dir, "networks.map"), filepath.Join(s.dir, "city.mmdb")
-	f, err := os.Create(table)
-	if err != nil {
-		return "", err
-	}
-	defer f.Close()
-	w := bufio.NewWriter(f)
-	for i := range dnsMapNetworks { // the even /24s; the database has odd ones
-		fmt.Fprintf(w, "%v s%d\n", netip.PrefixFrom(dnsNetwork(2*i), 24), i%3)
-	}
-	if err := w.Flush(); err != nil {
-		return "", err
-	}
-	tree, err := mmdbwriter.New(mmdbwriter.Options{DatabaseType: "GeoLite2-City", IncludeReservedNetworks: true})
-	if err != nil {
-		return "", err
-	}
-	for i := range dnsCityRecords {
-		_, network, err := net.ParseCIDR(netip.PrefixFrom(dnsNetwork(2*i+1), 24).String())
-		if err != nil {
-			return "", err
-		}
-		if err := tree.Insert(network, mmdbtype.Map{
-			"country":   mmdbtype.Map{"iso_code": mmdbtype.String("DE")},
-			"continent": mmdbtype.Map{"code": mmdbtype.String("EU")},
-			"location":  mmdbtype.Map{"latitude": mmdbtype.Float64(i%120 - 60), "longitude": mmdbtype.Float64(i%300 - 150)},
-		}); err != nil {
-			return "", err
-		}
-	}
-	d, err := os.Create(database)
-	if err != nil {
-		return "", err
-	}
-	defer d.Close()
-	if _, err := tree.WriteTo(d); err != nil {
-		return "", err
-	}
-	return fmt.Sprintf("  places: {map: %q, databases: [%q]}\n", table, database), nil
-}
 
 // dnsNetwork returns the address of the n-th /24 client network, counting from 20.0.0.0.
 func dnsNetwork(n int) netip.Addr {

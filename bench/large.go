@@ -202,3 +202,14 @@ func wantOnDisk(ctx context.Context, edge *server, want int) error {
 	}
 	return err
 }
+
+// formatNanoseconds formats a duration with three significant digits.
+func formatNanoseconds(v float64) string {
+	for _, unit := range []string{"ns", "µs", "ms"} {
+		if v < 999.5 { // more would round to 1e+03
+			return strconv.FormatFloat(v, 'g', 3, 64) + " " + unit
+		}
+		v /= 1000
+	}
+	return strconv.FormatFloat(v, 'g', 3, 64) + " s"
+}

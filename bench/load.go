@@ -38,14 +38,10 @@ func loadWrkTLS(ctx context.Context, s *suite, target *server, spec *row, d time
 // wrk runs wrk for about d, with a script that cycles through the row's paths.
 func wrk(ctx context.Context, s *suite, base string, spec *row, d time.Duration) (int64, error) {
 	var text strings.Builder
-	text.WriteString("local paths = {\"" + strings.Join(spec.paths, `","`) + "\"}\nlocal headers = {}\n")
-	for _, field := range spec.headers {
-		name, value, _ := strings.Cut(field, ": ")
-		fmt.Fprintf(&text, "headers[%q] = %q\n", name, value)
-	}
-	returnRequest := "return wrk.format('GET', paths[n], headers)"
+	text.WriteString("local paths = {\"" + strings.Join(spec.paths, `","`) + "\"}\n")
+	returnRequest := "return wrk.format('GET', paths[n])"
 	if spec.uniqueURLs {
-		returnRequest = fmt.Sprintf("return wrk.format('GET', paths[n] .. '&fresh=%d-' .. total, headers)", time.Now().UnixNano())
+		returnRequest = fmt.Sprintf("return wrk.format('GET', paths[n] .. '&fresh=%d-' .. total)", time.Now().UnixNano())
 	}
 	fmt.Fprintf(&text, `local n, total = 0, 0
 request = function()

@@ -32,7 +32,6 @@ type settings struct {
 	topicNames           string        // comma-separated topics to run; "" means all
 	short                bool
 	generatePageOnly     bool
-	storeBenchmarksOnly  bool
 	referenceAddrs       string // addresses to serve on instead of measuring; see reference.go
 	referenceDNSAddr     string // like referenceAddrs, for DNS; see dns.go
 	referenceOrigin      string
@@ -51,7 +50,6 @@ func main() {
 	flag.StringVar(&s.topicNames, "topics", "", "measure only these, in this order, such as miss,http3; the other tables stay")
 	flag.BoolVar(&s.short, "short", false, "2 rounds of half a second, a fortieth of the workload, nothing written")
 	flag.BoolVar(&s.generatePageOnly, "assemble", false, "make the page of the results and do nothing else")
-	flag.BoolVar(&s.storeBenchmarksOnly, "store", false, "run the store's Go benchmarks, write their results and do nothing else")
 	flag.StringVar(&s.referenceAddrs, "reference", "", "serve with Go's own servers at these two `addresses` (used by the measurement)")
 	flag.StringVar(&s.referenceDNSAddr, "reference-dns", "", "serve DNS with miekg/dns at this `address` (used by the measurement)")
 	flag.StringVar(&s.referenceOrigin, "behind", "", "origin `URL` for -reference")
@@ -73,13 +71,6 @@ func run(ctx context.Context, s settings) error {
 	switch {
 	case s.generatePageOnly:
 		return generatePage(s.resultsDir, s.pagePath)
-	case s.storeBenchmarksOnly:
-		result, err := measureStore(ctx, s.rounds)
-		if err != nil {
-			return err
-		}
-		fmt.Println(result.markdown(nil))
-		return result.write(filepath.Join(s.resultsDir, "store.json"))
 	case s.referenceDNSAddr != "":
 		return servePlainDNS(ctx, s.referenceDNSAddr)
 	case s.referenceAddrs != "":

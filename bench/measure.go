@@ -31,7 +31,6 @@ type serverStarter func(context.Context) (*server, error)
 type row struct {
 	name        string
 	paths       []string // requested in rotation
-	headers     []string // request headers, as "Name: value"
 	bodyBytes   int64    // expected body size; 0 disables the check
 	connections int
 	streams     int // concurrent streams per HTTP/2 or HTTP/3 connection

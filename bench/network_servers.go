@@ -1,7 +1,7 @@
 package main
 
-// network_servers.go starts the servers of the network topic. Each measurement has its own network
-// namespaces, so the ports can be fixed.
+// network_servers.go starts the servers of the network and visits topics. Each measurement has its own
+// network namespaces, so the ports can be fixed.
 
 import (
 	"bytes"
@@ -29,7 +29,7 @@ location /upload { proxy_pass http://127.0.0.1:8081; proxy_request_buffering off
 	nginxCacheServerBlock = `listen 443 ssl http2; gzip on; gzip_types text/javascript;
 location / { proxy_pass https://origin; proxy_cache cache; proxy_set_header Connection ""; }`
 	networkNginxConfig = `daemon off; user root; pid pid; events {}
-http { access_log off; types { text/javascript js; } default_type application/octet-stream;
+http { access_log off; types { text/javascript js; text/css css; text/html html; image/png png; } default_type application/octet-stream;
 client_body_temp_path body; proxy_temp_path proxy; fastcgi_temp_path fastcgi; uwsgi_temp_path uwsgi; scgi_temp_path scgi;
 ssl_certificate ../cert.pem; ssl_certificate_key ../key.pem; ssl_protocols TLSv1.3; proxy_ssl_protocols TLSv1.3;
 client_max_body_size 0; proxy_http_version 1.1; proxy_cache_path cache keys_zone=cache:1m;
@@ -37,7 +37,7 @@ upstream origin { server ` + farOriginAddr + `; keepalive 64; }
 server { %s } }`
 	networkEdgeConfig = `data: {dir}/data
 node: {site}
-server: {http: [], https: [":443"], tls: {certificates: [{cert: {dir}/../cert.pem, key: {dir}/../key.pem}]}}
+server: {http: [], https: [":443"], http3: {http3}, tls: {certificates: [{cert: {dir}/../cert.pem, key: {dir}/../key.pem}]}}
 admin: {listen: "127.0.0.1:9090"}
 origins: {web: {{origin}}}
 hosts: [{names: ["*"], origin: web}]
@@ -107,7 +107,7 @@ func (s *suite) startNginxOn(ctx context.Context, host *link.Host, server, port 
 	if err != nil {
 		return err
 	}
-	return s.startOn(ctx, host, port, fmt.Sprintf(networkNginxConfig, server), program, "-e stderr -p {dir} -c {dir}/config")
+	return s.startOn(ctx, host, port, 1, fmt.Sprintf(networkNginxConfig, server), program, "-e stderr -p {dir} -c {dir}/config")
 }
 
 func (s *suite) startEdgeOn(ctx context.Context, host *link.Host, site, address string, c *networkCase) error {
@@ -118,12 +118,13 @@ func (s *suite) startEdgeOn(ctx context.Context, host *link.Host, site, address 
 	if c.shield {
 		config, origin = config+networkClusterConfig, origin+", shield: far"
 	}
-	config = strings.NewReplacer("{origin}", origin, "{site}", site, "{address}", address).Replace(config)
-	return s.startOn(ctx, host, "443", config, s.edgePath, "serve --config {dir}/config")
+	config = strings.NewReplacer("{origin}", origin, "{site}", site, "{address}", address, "{http3}", fmt.Sprint(c.http3)).Replace(config)
+	return s.startOn(ctx, host, "443", 1, config, s.edgePath, "serve --config {dir}/config")
 }
 
-// startOn starts a server on host, in a new directory, and waits until it serves the smallest file.
-func (s *suite) startOn(ctx context.Context, host *link.Host, port, config, program, args string) error {
+// startOn starts a server on host, in a new directory, and waits until it serves the smallest file over
+// the given major version of HTTP.
+func (s *suite) startOn(ctx context.Context, host *link.Host, port string, protocol int, config, program, args string) error {
 	dir, err := os.MkdirTemp(s.dir, "network-")
 	if err != nil {
 		return err
@@ -134,7 +135,8 @@ func (s *suite) startOn(ctx context.Context, host *link.Host, port, config, prog
 	}
 	return host.Do(func() error {
 		_, err := s.run(ctx, filepath.Base(dir), func() error {
-			v := newVisitor(ctx, host, nil, "127.0.0.1:"+port, 1)
+			v := newVisitor(ctx, host, nil, "127.0.0.1:"+port, protocol)
+			defer v.close()
 			v.get("/1kB")
 			return v.err
 		}, program, strings.Fields(expand(args))...)

@@ -1,6 +1,6 @@
 package main
 
-// network_visitor.go has the HTTP client of the network topic.
+// network_visitor.go has the HTTP client of the network and visits topics.
 
 import (
 	"bytes"
@@ -18,6 +18,9 @@ import (
 
 	"edgecdn/bench/link"
 )
+
+// siteName is the host that visitors request.
+const siteName = "www.bench.test"
 
 // Chromium's flow-control windows.
 const streamWindow, connectionWindow = 6 << 20, 15 << 20
@@ -68,8 +71,11 @@ func newVisitor(ctx context.Context, host *link.Host, from net.IP, target string
 	return &visitor{ctx: ctx, transport: t}
 }
 
+// close closes the visitor's idle connections, and tells the server.
+func (v *visitor) close() { (&http.Client{Transport: v.transport}).CloseIdleConnections() }
+
 func (v *visitor) open(method, path string, upload []byte, headers []string) (*http.Response, error) {
-	req, err := http.NewRequestWithContext(v.ctx, method, "https://localhost"+path, bytes.NewReader(upload))
+	req, err := http.NewRequestWithContext(v.ctx, method, "https://"+siteName+path, bytes.NewReader(upload))
 	if err != nil {
 		return nil, err
 	}

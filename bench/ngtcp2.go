@@ -7,15 +7,31 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+
+	"edgecdn/bench/link"
 )
+
+func (s *suite) findNgtcp2() (program string, err error) {
+	defer delete(s.versions, "gtlsserver") // it cannot print its version
+	return s.findProgram("gtlsserver", "--version")
+}
+
+// startNgtcp2On serves the origin's files on a host.
+func (s *suite) startNgtcp2On(ctx context.Context, host *link.Host) error {
+	program, err := s.findNgtcp2()
+	if err != nil {
+		return err
+	}
+	return s.startOn(ctx, host, "443", 3, "text/html html\ntext/css css\ntext/javascript js\nimage/png png\n", program,
+		"--quiet --cc bbr --mime-types-file {dir}/config --htdocs {dir}/../www 0.0.0.0 443 {dir}/../key.pem {dir}/../cert.pem")
+}
 
 // startNgtcp2 serves a file for each body size, copied from the origin.
 func (s *suite) startNgtcp2(ctx context.Context) (*server, error) {
-	program, err := s.findProgram("gtlsserver", "--version")
+	program, err := s.findNgtcp2()
 	if err != nil {
 		return nil, err
 	}
-	delete(s.versions, "gtlsserver") // it cannot print its version
 	root := filepath.Join(s.dir, "ngtcp2")
 	if err := os.MkdirAll(filepath.Join(root, "video"), 0o755); err != nil {
 		return nil, err

@@ -14,6 +14,12 @@ type headline struct{ label, topic, row, comparedColumn string }
 
 // leadingHeadlines are the first rows of the summary.
 var leadingHeadlines = []headline{
+	{"page ready, 4G, HTTP/3, ms", "visits", "ready, 4G, HTTP/3", "ngtcp2"},
+	{"page ready, 4G, HTTP/2, ms", "visits", "ready, 4G, HTTP/2", "nginx"},
+	{"page loaded, 4G, HTTP/3, ms", "visits", "loaded, 4G, HTTP/3", "ngtcp2"},
+	{"page loaded, 4G, HTTP/2, ms", "visits", "loaded, 4G, HTTP/2", "nginx"},
+	{"a visit, HTTP/3, CPU ms", "visits", "CPU, 64 visitors, HTTP/3", "ngtcp2"},
+	{"a visit, HTTP/2, CPU ms", "visits", "CPU, 64 visitors, HTTP/2", "nginx"},
 	{"whole node, CPU µs", "workload", "CPU", "nginx"},
 	{"whole node, CPU µs", "workload", "CPU", "Traffic Server"},
 	{"whole node, CPU µs", "workload", "CPU", "Varnish"},

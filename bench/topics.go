@@ -2,11 +2,7 @@ package main
 
 // topics.go defines the topics: the requests to send, and the servers that receive them.
 
-import (
-	"fmt"
-	"math"
-	"math/rand/v2"
-)
+import "fmt"
 
 // distinctURLs is the number of URLs per body size. Clients request them in rotation.
 const distinctURLs = 16
@@ -41,6 +37,7 @@ func allBenchmarkTopics(s *suite) []*benchmarkTopic {
 	fresh := []serverStarter{s.newEdge, s.newNginx}
 	size1kB, size100kB := sizes[0], sizes[2]
 	return []*benchmarkTopic{
+		{name: "visits", title: "A visit to a page", note: visitsNote, customMeasure: measureVisits},
 		{name: "workload", title: "A whole node's traffic", customMeasure: measureWorkload},
 		{name: "network", title: "Visitors on real networks", customMeasure: measureNetwork},
 		{
@@ -58,17 +55,7 @@ func allBenchmarkTopics(s *suite) []*benchmarkTopic {
 			servers:     []*server{s.edgeNode, s.netHTTPServer}, rows: rowsBySize(8, 10), prepare: prepareHTTP3, load: loadHTTP3,
 			extraServers: []serverStarter{s.startNgtcp2},
 		},
-		{
-			name: "other", title: "Other requests over plain HTTP/1.1", description: "wrk, 32 connections unless noted.",
-			servers: []*server{s.edgeNode, s.nginx}, prepare: preparePlainHTTP, load: loadWrk,
-			rows: []row{
-				{name: "304 by If-None-Match, 1kB", paths: size1kB.paths(distinctURLs), headers: []string{`If-None-Match: *`}, connections: 32},
-				{name: "1 kB range of 1MB", paths: sizes[3].paths(distinctURLs), headers: []string{"Range: bytes=500000-500999"}, connections: 32},
-				{name: "1kB, 1,000 connections", paths: size1kB.paths(distinctURLs), bodyBytes: 1000, connections: 1000},
-				{name: "Zipf mix, 1kB to 1MB", paths: zipfMix(), connections: 32},
-			},
-		},
-		dashboardViewerTopic(s), missTopic(s), passTopic(s), passH2Topic(s),
+		missTopic(s), passTopic(s), passH2Topic(s),
 		{
 			name: "disk", title: "Disk hits from the page cache", note: diskNote, description: fmt.Sprintf("wrk, 32 connections, %d URLs in turn; edge has a 16 MiB memory cache.", diskURLs),
 			servers: []*server{s.edgeWithDisk, s.nginx, s.nginxNoPush}, prepare: prepareDisk, load: loadWrk,
@@ -99,10 +86,6 @@ func allBenchmarkTopics(s *suite) []*benchmarkTopic {
 		{name: "idle", title: "Idle connections", customMeasure: measureIdle},
 		s.layer4TCP(), s.layer4UDP(),
 		{name: "dns", title: "GeoDNS over UDP", description: dnsLoadText, customMeasure: measureDNS},
-		{
-			name: "dns-map", title: "GeoDNS with large location data",
-			description: "As above, for edge with and without a map of 1,000,000 networks and a city database of 300,000.", customMeasure: measureDNSMap,
-		},
 	}
 }
 
@@ -159,22 +142,4 @@ const (
 	// diskURLs is the number of 100 kB objects in the disk topics. Together they far exceed
 	// edgeWithDisk's memory tier.
 	diskURLs = 1500
-	// The number of objects and of requests in zipfMix.
-	zipfMixObjects, zipfMixRequests = 3000, 20_000
 )
-
-// zipfMix returns a deterministic sequence of request paths. Object sizes are log-normal with a median
-// of 12 kB, and the n-th most popular object is requested in proportion to 1/n^0.9.
-func zipfMix() []string {
-	random := rand.New(rand.NewPCG(1, 2))
-	paths := make([]string, zipfMixObjects)
-	for i := range paths {
-		n := min(max(int64(12_000*math.Exp(1.4*random.NormFloat64())), 1000), 1_000_000)
-		paths[i] = fmt.Sprintf("/video/%d.bin?m=%d", n, i)
-	}
-	draws := make([]string, zipfMixRequests)
-	for i, object := range zipfDraws(random, zipfMixObjects, zipfMixRequests) {
-		draws[i] = paths[object]
-	}
-	return draws
-}

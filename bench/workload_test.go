@@ -65,7 +65,7 @@ func TestParseH2loadLog(t *testing.T) {
 	}
 }
 
-func TestWorkloadIsFirstOnPage(t *testing.T) {
+func TestWorkloadPrecedesNetworkOnPage(t *testing.T) {
 	servers := []*server{{name: "edge"}, {name: "nginx"}, {name: "Varnish"}}
 	r := &result{Topic: "workload", Title: "Workload", Columns: (&benchmarkTopic{servers: servers}).columns(), Samples: map[string][]sample{}}
 	tr := &workloadTrace{measured: make([]string, 100), requiredFetches: 16}

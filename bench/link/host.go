@@ -58,13 +58,18 @@ func (h *Host) create(commands string) error {
 		if h.device, err = openTUN("wan"); err != nil {
 			return err
 		}
-		ip := exec.Command("ip", "-batch", "-")
-		ip.Stdin = strings.NewReader("link set lo up\nlink set wan up txqueuelen 10000\n" + commands)
-		if out, err := ip.CombinedOutput(); err != nil {
-			return fmt.Errorf("ip: %w: %s", err, out)
-		}
-		return nil
+		return runIP("link set lo up\nlink set wan up txqueuelen 10000\n" + commands)
 	})
+}
+
+// runIP runs ip(8) commands, one to a line, in the calling thread's namespace.
+func runIP(commands string) error {
+	ip := exec.Command("ip", "-batch", "-")
+	ip.Stdin = strings.NewReader(commands)
+	if out, err := ip.CombinedOutput(); err != nil {
+		return fmt.Errorf("ip: %w: %s", err, out)
+	}
+	return nil
 }
 
 func openTUN(name string) (*os.File, error) {

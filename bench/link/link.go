@@ -8,6 +8,7 @@ package link
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"net"
 	"sync"
@@ -33,6 +34,17 @@ type Profile struct {
 	Queue     time.Duration // a packet that would wait longer is dropped
 	Loss      float64       // the fraction of packets that are lost at random
 	BBR       bool          // TCP defaults to BBR instead of CUBIC
+	// InitialWindow is the number of packets that TCP sends before the first acknowledgement. 0 is Linux's default, 10.
+	InitialWindow int
+}
+
+// route returns the end of an ip(8) command for a route over the link.
+func (p Profile) route() string {
+	controller := "cubic"
+	if p.BBR {
+		controller = "bbr"
+	}
+	return fmt.Sprintf(" dev wan congctl %s initcwnd %d\n", controller, p.InitialWindow)
 }
 
 func (p Profile) transmitTime(size float64) time.Duration {
@@ -54,10 +66,7 @@ type Link struct {
 
 // New creates the hosts and starts forwarding packets between them.
 func New(p Profile) (*Link, error) {
-	l, route := &Link{profile: p}, " dev wan congctl cubic\n"
-	if p.BBR {
-		route = " dev wan congctl bbr\n"
-	}
+	l, route := &Link{profile: p}, p.route()
 	if err := errors.Join(
 		l.Near.create("addr add "+NearAddress+" dev wan\nroute add local 198.18.0.0/24 dev lo\nroute add "+FarAddress+route),
 		l.Far.create("addr add "+FarAddress+" dev wan\nroute add 198.18.0.0/24"+route),
@@ -69,6 +78,13 @@ func New(p Profile) (*Link, error) {
 	l.wg.Go(func() { l.forward(&l.Near, &l.Far, source) })
 	l.wg.Go(func() { l.forward(&l.Far, &l.Near, destination) })
 	return l, nil
+}
+
+// SetDefaultLane chooses the lane of programs on the near host that bind no address. It is lane 1 at first.
+func (l *Link) SetDefaultLane(n byte) error {
+	return l.Near.Do(func() error {
+		return runIP(fmt.Sprintf("addr replace %[1]s dev wan\nroute replace %[2]s src %[1]s%[3]s", LaneAddress(n), FarAddress, l.profile.route()))
+	})
 }
 
 // Close removes the link. Each namespace exists until its last process and socket are gone.

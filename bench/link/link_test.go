@@ -58,4 +58,16 @@ func TestConnectTakesARoundTrip(t *testing.T) {
 	if took := time.Since(start); err != nil || took < roundTrip {
 		t.Errorf("connected after %v: %v", took, err)
 	}
+	var from net.IP
+	err = errors.Join(l.SetDefaultLane(9), l.Near.Do(func() error {
+		c, err := net.DialTimeout("tcp", FarAddress+":80", time.Minute)
+		if err != nil {
+			return err
+		}
+		from = c.LocalAddr().(*net.TCPAddr).IP
+		return c.Close()
+	}))
+	if err != nil || !from.Equal(LaneAddress(9)) {
+		t.Errorf("connected from %v, error %v, want the default lane %v", from, err, LaneAddress(9))
+	}
 }

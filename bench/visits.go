@@ -1,0 +1,203 @@
+package main
+
+// visits.go measures whole first visits to a page: how long a browser waits, and what a visit costs the server.
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"edgecdn/bench/link"
+)
+
+const (
+	visitsText = "Milliseconds for a first visit, on a new connection, to a cached page of %d incompressible files and %.1f MB. " +
+		"The page is *ready* when Chromium has run its blocking styles and scripts, and *loaded* when it also has the images. " +
+		"Chromium finds HTTP/3 through an HTTPS record, and the HTTP/2 rows have `http3: false`. The time for DNS is not counted. " +
+		"In the CPU rows, Go clients on 4G links of their own each make one visit after another. " +
+		"The links are emulated, with a 100 ms queue: 4G 70 ms, 20 Mbit/s; lossy 100 ms, 20 Mbit/s, 1.5 %% loss; far 200 ms, 100 Mbit/s."
+	visitsNote = "Both servers of a row have BBR, the same kernel settings and an ECDSA certificate. " +
+		"edge's HTTP/3 starts with a window of 32 packets, which ngtcp2's example server has no option for. That server has one thread and no log. " +
+		"CPU omits the kernel's work outside the server's system calls. This flatters HTTP/2, whose acknowledgements the kernel handles. " +
+		"The rates show the load, not a server's capacity: clients and emulator take most of the machine."
+
+	nginxVisitsServerBlock = `listen 443 ssl http2; access_log access.log combined buffer=64k flush=1s; open_file_cache max=1000;
+location / { proxy_pass https://origin; proxy_cache cache; }`
+	viaNgtcp2 = "ngtcp2"
+	// visitsPerVisitor is how often each visitor of a crowd loads the page in one round.
+	visitsPerVisitor = 3
+)
+
+var mobileLink = link.Profile{RoundTrip: 70 * time.Millisecond, Mbits: 20}
+
+// visitSetup is a way to serve the page, and the server that edge is compared with.
+type visitSetup struct {
+	name, other             string
+	protocol, initialWindow int
+}
+
+var (
+	overHTTP3       = visitSetup{"HTTP/3", viaNgtcp2, 3, 0}
+	overHTTP2       = visitSetup{"HTTP/2", viaNginx, 2, 0}
+	withLargeWindow = visitSetup{"HTTP/2, initcwnd 32", viaNginx, 2, 32}
+)
+
+// visitCase describes the rows that one series of measurements gives.
+type visitCase struct {
+	name    string
+	profile link.Profile
+	setups  []visitSetup
+	figures []string
+	// measure returns the figures of one round.
+	measure func(context.Context, *site) ([]float64, error)
+}
+
+func visitCases(chromium *browser) (cases []visitCase) {
+	setups, times := []visitSetup{overHTTP3, overHTTP2, withLargeWindow}, []string{"ready", "loaded"}
+	cases = []visitCase{{"4G", mobileLink, setups, times, chromium.load}, {"lossy", lossyLink, setups, times, chromium.load}, {"far", farLink, setups, times, chromium.load}}
+	for _, visitors := range []int{8, 64} {
+		crowd := func(ctx context.Context, w *site) ([]float64, error) { return w.measureCrowd(ctx, visitors) }
+		cases = append(cases, visitCase{fmt.Sprint(visitors, " visitors"), mobileLink, setups[:2], []string{"CPU", "visits/s"}, crowd})
+	}
+	return cases
+}
+
+func measureVisits(ctx context.Context, s *suite, t *benchmarkTopic) (*result, error) {
+	chromium, err := s.newBrowser()
+	if err != nil {
+		return nil, err
+	}
+	assets, size, err := writeSamplePage(s.dir + "/www")
+	if err != nil {
+		return nil, err
+	}
+	r := s.newResult(t)
+	r.Text, r.Columns = fmt.Sprintf(visitsText, 1+len(assets), float64(size)/1e6), []string{"", viaEdge, viaNginx, viaNgtcp2, "ratio"}
+	for _, c := range visitCases(chromium) {
+		rows := make([][][]string, len(c.figures))
+		for _, setup := range c.setups {
+			rounds, err := s.compareSites(ctx, &c, setup, assets)
+			if err != nil {
+				return nil, fmt.Errorf("%s, %s: %w", c.name, setup.name, err)
+			}
+			for i, figure := range c.figures {
+				ours, theirs, format := median(rounds[viaEdge+figure]), median(rounds[setup.other+figure]), "%.0f"
+				if ours < 100 {
+					format = "%.1f"
+				}
+				row := []string{figure + ", " + c.name + ", " + setup.name, fmt.Sprintf(format, ours), "", "", fmt.Sprintf("%.2f", ours/theirs)}
+				row[slices.Index(r.Columns, setup.other)] = fmt.Sprintf(format, theirs)
+				rows[i] = append(rows[i], row)
+			}
+		}
+		r.Rows = append(r.Rows, slices.Concat(rows...)...)
+	}
+	return r, nil
+}
+
+// compareSites measures edge and the other server in alternating rounds. It returns the values by server and figure.
+func (s *suite) compareSites(ctx context.Context, c *visitCase, setup visitSetup, assets []string) (map[string][]float64, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	profile := c.profile
+	profile.Queue, profile.BBR, profile.InitialWindow = 100*time.Millisecond, true, setup.initialWindow
+	servers, sites := []*server{{name: viaEdge}, {name: setup.other}}, map[*server]*site{}
+	for _, srv := range servers {
+		l, err := link.New(profile)
+		if err != nil {
+			return nil, err
+		}
+		defer l.Close()
+		defer s.stopProcessesFrom(len(s.processes))
+		sites[srv] = &site{server: srv, link: l, protocol: setup.protocol, assets: assets}
+		if err := s.startSite(ctx, sites[srv]); err != nil {
+			return nil, fmt.Errorf("%s: %w", srv.name, err)
+		}
+	}
+	rounds := map[string][]float64{}
+	for turn, srv := range s.runOrder(&benchmarkTopic{servers: servers}) {
+		// Each round has its own pattern of loss, which is the same for both servers.
+		if err := sites[srv].link.SetDefaultLane(byte(1 + turn/len(servers))); err != nil {
+			return nil, err
+		}
+		values, err := c.measure(ctx, sites[srv])
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", srv.name, err)
+		}
+		fmt.Printf("visits %s, %s, %s: %.1f\n", c.name, setup.name, srv.name, values)
+		for i, figure := range c.figures {
+			rounds[srv.name+figure] = append(rounds[srv.name+figure], values[i])
+		}
+	}
+	return rounds, nil
+}
+
+// site is a server with the sample page, at the far end of its own link.
+type site struct {
+	*server
+	link     *link.Link
+	protocol int
+	assets   []string
+}
+
+// startSite starts the site's server and fills its cache.
+func (s *suite) startSite(ctx context.Context, w *site) (err error) {
+	far := &w.link.Far
+	forgetVisitors := func() error { return os.WriteFile("/proc/sys/net/ipv4/tcp_no_metrics_save", []byte("1"), 0) }
+	if err := errors.Join(far.Do(tuneTCP), far.Do(forgetVisitors), s.startFarOrigin(ctx, far), serveSiteName(ctx, w)); err != nil {
+		return err
+	}
+	defer s.processes[len(s.processes)-1].stop() // without the origin, a miss fails the measurement
+	switch w.name {
+	case viaEdge:
+		err = s.startEdgeOn(ctx, far, "cache", link.FarAddress, &networkCase{http3: w.protocol == 3})
+	case viaNginx:
+		err = s.startNginxOn(ctx, far, nginxVisitsServerBlock, "443")
+	case viaNgtcp2:
+		err = s.startNgtcp2On(ctx, far)
+	}
+	if err != nil {
+		return err
+	}
+	w.process = s.processes[len(s.processes)-1]
+	local := newVisitor(ctx, far, nil, link.FarAddress+":443", w.protocol)
+	return errors.Join(w.visit(local), w.visit(local))
+}
+
+// visit requests the page, then all its assets at once, and disconnects.
+func (w *site) visit(v *visitor) error {
+	const codings = "Accept-Encoding: gzip, deflate, br, zstd"
+	defer v.close()
+	v.get(samplePagePath, codings)
+	var requests errgroup.Group
+	for _, path := range w.assets {
+		stream := *v
+		requests.Go(func() error { stream.get(path, codings); return stream.err })
+	}
+	return requests.Wait()
+}
+
+// measureCrowd returns the server's CPU time for a visit in milliseconds, and the visits per second.
+func (w *site) measureCrowd(ctx context.Context, visitors int) ([]float64, error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
+	defer cancel()
+	cost, err := w.measureCost(func() (int64, error) {
+		var crowd errgroup.Group
+		for i := range visitors {
+			crowd.Go(func() (err error) {
+				for range visitsPerVisitor {
+					err = errors.Join(err, w.visit(newVisitor(ctx, &w.link.Near, link.LaneAddress(byte(i+1)), link.FarAddress+":443", w.protocol)))
+				}
+				return err
+			})
+			<-time.After(1500 * time.Millisecond / time.Duration(visitors)) // spreads the arrivals over the length of a visit
+		}
+		return int64(visitors * visitsPerVisitor), crowd.Wait()
+	})
+	return []float64{cost.Microseconds / 1000, cost.Rate}, err
+}
