@@ -15,6 +15,8 @@ GOTEST   = $(GO) test -vet=off
 WAITING  = $(shell expr 2 \* $$(getconf _NPROCESSORS_ONLN))
 # The slow tests are busier: one to a core, and one more for those that only wait.
 SLOW     = $(shell expr 1 + $$(getconf _NPROCESSORS_ONLN))
+# The packages with unit tests.
+UNITS    = $$($(GO) list -e ./... | grep -v '/e2e$$')
 # Installation prefix.
 PREFIX  ?= /usr/local
 # How long each fuzz target and each soak test runs.
@@ -24,7 +26,7 @@ SOAKTIME ?= 10m
 MUTATE ?= access access/htpasswd access/signedurl cache/cachekey cache/policy cache/purged dictionary measure message origin/files publish/rules purge/forms
 
 .DEFAULT_GOAL := help
-.PHONY: help build dist package image release install run quick test test-full test-kubernetes simulate soak check check-basic check-shell check-js check-idle check-modules unit race e2e e2e-listed bench bench-short bench-hitratio bench-store fuzz mutate setup setup-full deploy-test clean
+.PHONY: help build dist package image release install run quick test test-full test-kubernetes simulate soak check check-basic check-shell check-js check-idle check-modules compile short unit race without-race e2e e2e-listed bench bench-short bench-hitratio bench-store fuzz mutate setup setup-full deploy-test clean
 
 help: ## print this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -55,23 +57,20 @@ run: build ## start three nodes and a sample origin on loopback, and show the sh
 	@$(GOBUILD) -o bin/demo ./cmd/demo
 	@exec bin/demo
 
-# EDGE_BIN spares the combination test a second compilation with -tags poison.
 quick: check-basic ## gofmt, vet, the short unit tests and one seed of the combination test; installs nothing
-	packages=$$($(GO) list ./... | grep -v '/e2e$$') && $(GOTEST) -short -p $(WAITING) $$packages
-	$(GOBUILD) -o bin/edge ./cmd/edge
-	EDGE_SEED=1 EDGE_BIN="$(CURDIR)/bin/edge" $(GOTEST) -count=1 -run '^TestCombinations$$' ./e2e
+	$(GOTEST) -short -p $(WAITING) $(UNITS)
+	$(GOTEST) -count=1 -run '^TestCombinations$$' ./e2e
 
-# The checks use the CPU time that the unit tests leave. Building first keeps the two from
-# compiling the same packages.
-test: setup ## set up, check the style, run unit and end-to-end tests
-	$(GO) build ./...
-	@$(MAKE) --no-print-directory -j2 check-idle unit
-	@$(MAKE) --no-print-directory e2e
+# Each line pairs a step that mostly waits with one that computes.
+test: ## set up; gofmt, vet, the short unit and end-to-end tests, and ten seeds of the simulation
+	@$(MAKE) --no-print-directory -j2 setup compile
+	@$(MAKE) --no-print-directory -j2 check-idle short
+	@echo "SKIPPED: staticcheck, the race detector and the slow tests (make test-full runs them)"
 
 # .ci/run sets EDGE_FULL_LIST to a file, in which make test lists the end-to-end tests that
-# EDGE_FULL changes. make test-full then omits everything that make test has done.
+# EDGE_FULL changes. make test-full then omits the others.
 test-full: export EDGE_FULL = 1
-test-full: setup setup-full $(if $(EDGE_FULL_LIST),,check) check-js check-modules race simulate deploy-test test-kubernetes $(if $(EDGE_FULL_LIST),e2e-listed,e2e) ## like test, plus the race detector and the slow tests
+test-full: setup setup-full check check-js check-modules race $(if $(EDGE_FULL_LIST),without-race,unit) simulate deploy-test test-kubernetes $(if $(EDGE_FULL_LIST),e2e-listed,e2e) ## like test, plus all linters, the race detector and the slow tests
 
 test-kubernetes: ## run docs/guides/kubernetes.md on a real cluster of three nodes; needs root, cgroup v1 and micromamba
 	@tools/setup.sh kubernetes
@@ -99,9 +98,8 @@ bench-hitratio: ## replay traces through edge's eviction policies and others, an
 	EDGE_HITRATIO=all EDGE_HITRATIO_OUT="$(CURDIR)" $(GO) test -count=1 -timeout 90m -run '^TestHitRatio' -v ./bench
 	$(GO) run ./bench -assemble
 
-bench-store: ## run the store's Go benchmarks and write their table
-	$(GO) run ./bench -store
-	$(GO) run ./bench -assemble
+bench-store: ## run the store's Go benchmarks
+	$(GOTEST) -run '^$$' -bench . -benchmem -timeout 30m ./cache/store
 
 fuzz: ## run each fuzz target for FUZZTIME (default 10s)
 	@tools/fuzz.sh "$(GO)" "$(FUZZTIME)"
@@ -112,7 +110,7 @@ mutate: ## list changes to the code that its tests do not notice; MUTATE="cache/
 clean: ## remove build output, but keep the cache in ./data
 	rm -rf bin bench/out
 
-# The individual steps of make test.
+# The individual steps of make test and make test-full.
 setup:
 	@tools/setup.sh test
 
@@ -123,7 +121,7 @@ check-basic:
 	@unformatted=$$(gofmt -l .); if [ -n "$$unformatted" ]; then echo "not formatted (run gofmt -w):"; echo "$$unformatted"; exit 1; fi
 	$(GO) vet ./...
 
-check check-basic: export GOGC = 200
+check check-basic: export GOGC = 400
 check: check-basic check-shell
 	$(GO) mod tidy -diff
 	$(TOOL) actionlint .github/workflows/*.yml
@@ -142,16 +140,30 @@ check-js:
 	tools/eslint.sh
 
 check-idle:
-	@nice -n 19 $(MAKE) --no-print-directory check
+	@nice -n 19 $(MAKE) --no-print-directory check-basic check-shell
+
+# The compiler is faster with a large heap. It gets a step of its own, because the tests must not inherit GOGC.
+compile:
+	GOGC=800 $(GO) list -export -test -f '{{""}}' ./...
+
+short:
+	EDGE_SEEDS=10 $(GOTEST) -short -p $(SLOW) $(UNITS)
+	@$(MAKE) --no-print-directory e2e
 
 unit:
-	@packages=$$($(GO) list ./... | grep -v '/e2e$$') && $(GOTEST) -timeout 20m $$packages
+	$(GOTEST) -timeout 20m $(UNITS)
 
 # Without the tests that only read source or replay traces, and with two seeds of the simulation. It needs a C compiler.
 race:
-	@command -v gcc >/dev/null 2>&1 || { echo "SKIPPED: race detector (no gcc)"; exit 0; }; \
+	@command -v gcc >/dev/null 2>&1 || { echo "SKIPPED: race detector (no gcc)"; exec $(GOTEST) -timeout 20m $(UNITS); }; \
 	packages=$$($(GO) list ./... | grep -vxE 'edgecdn(/e2e|/bench)?') && \
 	EDGE_SEEDS=2 CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(GOTEST) -race -timeout 20m $$packages
+
+# The tests that both -short and the race detector may leave out.
+without-race:
+	files=$$(grep -rlx --include '*_test.go' '//go:build !race' .) && \
+	$(GOTEST) -run "^($$(sed -n 's/^func \(Test[^(]*\).*/\1/p' $$files | paste -sd '|'))$$" $$(dirname $$files | sort -u)
+	$(GOTEST) ./server/congestion
 
 # Tests with large dependencies are modules of their own.
 check-modules:

@@ -131,6 +131,9 @@ func TestGuestFetchSkipsOneTimeLinks(t *testing.T) {
 }
 
 func TestLargeStaticFileIsFetchedAsGuest(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates three days of a disk store")
+	}
 	public := strings.Repeat("0123456789abcdef", 3*sliceBytes/16)
 	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
 		b := newFixture(t, route.Host{}, disk)

@@ -289,6 +289,9 @@ func TestRunFollowsTheFile(t *testing.T) {
 
 // A bind-mounted file changes through another directory. A hard link simulates that.
 func TestRunFollowsAMountedFile(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits in real time")
+	}
 	r := &fakeNode{applied: make(chan string, 100)}
 	reloader, path := newReloader(t, r)
 	other := filepath.Join(t.TempDir(), "edge.yaml")

@@ -41,7 +41,6 @@ func (n *certNode) addressWithPortOf(addr string) string {
 
 // newCertFleet prepares nodes, but does not start them.
 func newCertFleet(t *testing.T, size int, lifetime time.Duration) *certFleet {
-	full(t)
 	t.Parallel() // these tests mostly wait
 	f := &certFleet{t: t, http: freeAddress(t), https: freeAddress(t), dns: freeAddress(t), cluster: freeAddress(t), hosts: []string{"*"}}
 	f.origin = fmt.Sprintf("directory: %q", t.TempDir())

@@ -26,6 +26,7 @@ const (
 // startStandaloneNode starts a node without a cluster. The returned reload function sets its ACME
 // names.
 func startStandaloneNode(t *testing.T, listeners, hosts string) (f *certFleet, n *certNode, reload func(names string)) {
+	full(t)
 	f = newCertFleet(t, 1, longLifetime)
 	n = f.nodes[0]
 	write := func(tls string) {
@@ -141,6 +142,7 @@ func TestCertsProtectedSiteWithRealClients(t *testing.T) {
 	for _, program := range []string{"curl", "openssl", "gtlsclient"} {
 		requireProgram(t, program)
 	}
+	full(t)
 	f := newCertFleet(t, 2, longLifetime)
 	var fetches atomic.Int64
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -196,6 +198,7 @@ func TestCertsProtectedSiteWithRealClients(t *testing.T) {
 }
 
 func TestCertsExternalAccountBinding(t *testing.T) {
+	full(t)
 	f := newCertFleet(t, 2, longLifetime)
 	f.ca.kill()
 	f.ca = startPebble(t, f.resolver, f.http, f.https, longLifetime, true)

@@ -70,6 +70,7 @@ func TestCertsOneOrderForSixNodes(t *testing.T) {
 }
 
 func TestCertsOrderingNodeIsKilled(t *testing.T) {
+	full(t)
 	f := newCertFleet(t, 3, longLifetime)
 	for i, step := range []string{"/sign-me-up", "/order-plz", "/chalZ/", "/finalize-order/", "/certZ/"} {
 		f.start()
@@ -99,6 +100,7 @@ func TestCertsOrderingNodeIsKilled(t *testing.T) {
 
 // The CA's renewal information (ARI) triggers the renewal, which would otherwise begin only after 80 s.
 func TestCertsRenewalAfterOrdererIsGone(t *testing.T) {
+	full(t)
 	f := newCertFleet(t, 3, 2*time.Minute).start()
 	killed := make(chan struct{})
 	var ordered atomic.Bool // the order itself also requests renewal information
@@ -128,6 +130,7 @@ func TestCertsRenewalAfterOrdererIsGone(t *testing.T) {
 }
 
 func TestCertsOlderNodeAndImport(t *testing.T) {
+	full(t)
 	f := newCertFleet(t, 2, longLifetime)
 	old, current := f.nodes[0], f.nodes[1]
 	const names = "email: Ops+cdn@example.com, names: [" + customerName + ", '*.cdn.example']"
@@ -165,6 +168,7 @@ func TestCertsOlderNodeAndImport(t *testing.T) {
 }
 
 func TestCertsPartitionDuringRenewal(t *testing.T) {
+	full(t)
 	f := newCertFleet(t, 4, longLifetime)
 	var relays []*network.Relay
 	var running sync.WaitGroup
@@ -201,6 +205,7 @@ func TestCertsPartitionDuringRenewal(t *testing.T) {
 
 func TestCertsOneOfHundredNamesHasNoCNAME(t *testing.T) {
 	const wrong = "www.forgotten.example"
+	full(t)
 	f := newCertFleet(t, 6, longLifetime).start()
 	names := []string{wrong}
 	for i := range 99 {
@@ -232,6 +237,7 @@ func TestCertsOneOfHundredNamesHasNoCNAME(t *testing.T) {
 }
 
 func TestCertsRenewAndRevoke(t *testing.T) {
+	full(t)
 	f := newCertFleet(t, 2, longLifetime)
 	a, b := f.nodes[0], f.nodes[1]
 	cert, key := writeSelfSigned(t, t.TempDir())
@@ -294,6 +300,7 @@ func TestCertsRenewAndRevoke(t *testing.T) {
 
 // The test writes the records itself, which also pins record format 1.
 func TestCertsTenThousandStoredNames(t *testing.T) {
+	full(t)
 	f := newCertFleet(t, 1, longLifetime)
 	n, ca := f.nodes[0], strings.NewReplacer("https://", "", ":", "-", "/", "-").Replace(f.ca.directoryURL)
 	dir := filepath.Join(n.dataDir, "certs", ca)

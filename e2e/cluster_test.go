@@ -125,6 +125,7 @@ func freeAddresses(t *testing.T, hosts ...string) (addresses []string) {
 // without losing a member, and survive a rolling restart. Nodes with another secret or another label
 // are refused and logged.
 func TestClusterOfRealNodes(t *testing.T) {
+	full(t)
 	all := startMembers(t, freeAddresses(t, "127.0.0.1", "127.0.0.1", "127.0.0.1"), nil)
 	a, b, c := all[0], all[1], all[2]
 	eventually(t, "all know all", func() bool { return allConnected(t, all...) })

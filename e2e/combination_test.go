@@ -5,6 +5,7 @@ package e2e
 // requests, precede the random traffic. See CONTRIBUTING.md.
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -22,18 +23,23 @@ import (
 )
 
 const (
-	comboSeeds       = 4  // seeds in the default run
+	comboSeeds       = 4  // seeds in the full run
 	comboSites       = 16 // sites in a configuration
 	comboWorkers     = 8  // concurrent scenarios
 	comboConcurrency = 4  // concurrent visitors in a scenario
 )
 
 func TestCombinations(t *testing.T) {
-	program, coverage := comboProgram(t), new(counterMap)
+	coverage := new(counterMap)
 	if seed, chosen := comboSeed(t); chosen {
-		runCombination(t, program, seed, coverage, time.Microsecond, true)
+		runCombination(t, comboProgram(t), seed, coverage, time.Microsecond, true)
 		return
 	}
+	if !isFull(t) { // one node, without a second compilation
+		runCombination(t, cmp.Or(os.Getenv("EDGE_BIN"), filepath.Join(binDir, "edge")), 1, coverage, time.Microsecond, true)
+		return
+	}
+	program := comboProgram(t)
 	for seed := range uint64(comboSeeds) {
 		// Probes vary little between seeds, so run them only on one single node and on the cluster with
 		// two locations.

@@ -115,6 +115,7 @@ func exhaustFreeSpace(t *testing.T, dir string) string {
 }
 
 func TestRestartOnAFullDisk(t *testing.T) {
+	full(t)
 	t.Parallel()
 	disk := mountSmallDisk(t, 4)
 	n, dir := newNode(t), t.TempDir()

@@ -106,6 +106,7 @@ hosts: [{names: ["*"], origin: web}]
 }
 
 func TestPrometheusRules(t *testing.T) {
+	full(t)
 	requireProgram(t, "promtool")
 	dir := "../deploy/prometheus/"
 	mustRun(t, "promtool", "check", "rules", dir+"rules.yaml", dir+"alerts.yaml")
@@ -154,6 +155,7 @@ func TestMonitoringUsesExportedMetrics(t *testing.T) {
 
 // The dashboard's expressions are valid PromQL.
 func TestDashboardQueries(t *testing.T) {
+	full(t)
 	requireProgram(t, "promtool")
 	var dashboard struct {
 		Panels []struct {

@@ -205,6 +205,7 @@ func (d loopDevice) makeReadOnly(t *testing.T) {
 // While a real file system fails, all responses are correct and the failure is reported. The disk is
 // used again after it recovers.
 func TestFailingDisk(t *testing.T) {
+	full(t)
 	t.Parallel()
 	for name, fail := range map[string]func(loopDevice, *testing.T){"EIO": loopDevice.failIO, "EROFS": loopDevice.makeReadOnly} {
 		t.Run(name, func(t *testing.T) {

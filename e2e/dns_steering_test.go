@@ -41,6 +41,7 @@ func mountTmpfs(t *testing.T, dir string) {
 // A reachable node that cannot write purges to its log is fenced, because it knows that it has missed
 // some. All DNS servers drop it from their answers until it has caught up.
 func TestDNSFenced(t *testing.T) {
+	full(t)
 	var log string
 	p := startSitesWith(t, true, func(site int, data string) {
 		if site == 2 {

@@ -300,6 +300,9 @@ func TestDNSSites(t *testing.T) {
 }
 
 func testSites(t *testing.T, clustered bool) {
+	if !clustered {
+		full(t)
+	}
 	p := startSites(t, clustered)
 	const fra, iad, nrt = "10.1.0.10", "10.2.0.10", "10.3.0.10"
 	home := [3]string{fra, iad, nrt}

@@ -63,6 +63,7 @@ func attacks() []attack { return slices.Concat(attacksHTTP1(), attacksHTTP2(), a
 
 // Runs all attacks together for a few seconds.
 func TestAllFloodsAtOnce(t *testing.T) {
+	full(t)
 	v := newAttackTarget(t, 20)
 	v.runAttacks(t, 5*time.Second, attacks()...)
 }

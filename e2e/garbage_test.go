@@ -17,6 +17,7 @@ import (
 
 // Random bytes, half-closed connections and killed clients neither crash a node nor leak its resources.
 func TestGarbage(t *testing.T) {
+	full(t)
 	v := newAttackTarget(t, 50)
 	goroutines := metricSum(t, v.node, "go_goroutines")
 	seed := testseed.For(t)

@@ -20,6 +20,7 @@ import (
 // The test extrapolates the counters of real nodes, before and after a deploy, to several simulated
 // hours. The shipped alert rules can then be evaluated without waiting.
 func TestIncidentDeployAddsSetCookie(t *testing.T) {
+	full(t)
 	t.Parallel()
 	requireProgram(t, "promtool")
 	var deployed atomic.Bool

@@ -84,6 +84,7 @@ func TestCurl(t *testing.T) {
 }
 
 func TestNghttp(t *testing.T) {
+	full(t)
 	requireProgram(t, "nghttp")
 	n := startEdge(t, startOrigin(t))
 	file, body := bodyFile(t, 700_000)

@@ -14,6 +14,7 @@ import (
 // A tag that a write has invalidated stays invalid across restarts, even if the disk tier is too large
 // for a prompt sweep.
 func TestInvalidationsSurviveRestarts(t *testing.T) {
+	full(t)
 	var fetches atomic.Int64
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPost {

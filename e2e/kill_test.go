@@ -17,6 +17,7 @@ import (
 
 // After kill -9 under load, the node serves the objects that it had on disk, with the correct bytes.
 func TestKill(t *testing.T) {
+	full(t)
 	killUnderLoad(t, 5, time.Now().Add(time.Hour))
 }
 

@@ -46,6 +46,7 @@ func (all longLivedSet) wantWorking(t *testing.T, o *longLivedOrigin, event int)
 
 // Long-lived requests outlive every timeout. Requests that only resemble them still time out.
 func TestLongLivedOutliveTimeouts(t *testing.T) {
+	full(t)
 	t.Parallel()
 	o := startLongLivedOrigin(t, true)
 	o.HandleFunc("/stalls", func(w http.ResponseWriter, r *http.Request) {

@@ -76,6 +76,7 @@ func TestMeasuresOnOneNode(t *testing.T) {
 }
 
 func TestBlockWhileANodeAndTheOriginAreDown(t *testing.T) {
+	full(t)
 	origin := numberingOrigin(t)
 	nodes := startCluster(t, origin.URL, 3)
 	awaitCluster(t, nodes)
@@ -97,6 +98,7 @@ func TestBlockWhileANodeAndTheOriginAreDown(t *testing.T) {
 }
 
 func TestWriteDuringBypassInvalidatesOtherNodes(t *testing.T) {
+	full(t)
 	nodes := startOperatedCluster(t, numberingOrigin(t).URL, "", "", "")
 	var old string
 	for _, n := range nodes {
@@ -132,7 +134,6 @@ func startOperatedCluster(t *testing.T, origin, settings string, programs ...str
 }
 
 func TestMeasuresPage(t *testing.T) {
-	full(t)
 	requireProgram(t, "chromium")
 	p := openPage(t, startChromium(t, 10*waitTimeout), startViewCluster(t, "x"))
 	n := p.nodes[0]

@@ -13,6 +13,7 @@ import (
 // A node that has lost its disk must not report a purge as converged while another node is partitioned
 // and still running. It learns of that node from the third one.
 func TestPurgeReceiptOnWipedNode(t *testing.T) {
+	full(t)
 	t.Parallel()
 	nodes := startClusterOnMachines(t, "http://192.0.2.1", 3)
 	const everything = `{"all": true}`

@@ -140,6 +140,7 @@ hosts: [{names: [www.example.com], origin: o}]`)
 }
 
 func TestPreloadInSites(t *testing.T) {
+	full(t)
 	o, seed := startPreloadOrigin(t), freeAddress(t)
 	var nodes []*node
 	for i, site := range []string{"ams", "fra", "fra"} {

@@ -128,6 +128,7 @@ func TestPublishToOfflineAndNewNodes(t *testing.T) {
 }
 
 func TestPublishWithAFullDisk(t *testing.T) {
+	full(t)
 	t.Parallel()
 	cdn := startSiteCDN(t, 3, 0)
 	a, c := cdn.nodes[0], cdn.nodes[2]

@@ -51,6 +51,7 @@ func downloadAcrossRestarts(t *testing.T, programs []string, sockets []int) {
 }
 
 func TestQUICGroupAcrossRestarts(t *testing.T) {
+	full(t)
 	current := filepath.Join(binDir, "edge")
 	downloadAcrossRestarts(t, []string{current, current, current}, []int{8, 8, 8})
 }

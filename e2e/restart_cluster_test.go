@@ -25,6 +25,7 @@ func startRestartablePair(t *testing.T, o *sampleOrigin, more string) (nodes []*
 // During a restart in a cluster, both processes honour a purge, DNS keeps answering and the node keeps
 // its identity.
 func TestRestartInCluster(t *testing.T) {
+	full(t)
 	names := freeAddress(t)
 	nodes, files := startRestartablePair(t, countingOrigin(t),
 		fmt.Sprintf("dns: {listen: [%q], zones: [{name: cdn.example, name_servers: [ns1.example.net], dynamic: [{name: www}]}]}\n", names))

@@ -84,6 +84,7 @@ func TestRestartAsPID1(t *testing.T) {
 // If either process is killed at any step of a restart, the node starts again with its cache and purges
 // intact.
 func TestKillDuringRestart(t *testing.T) {
+	full(t)
 	for _, step := range []string{"checking", "handing over", "released", "draining"} {
 		for _, victim := range []string{"old", "new"} {
 			t.Run(step+"/"+victim, func(t *testing.T) {

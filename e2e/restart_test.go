@@ -186,6 +186,7 @@ func TestRestartAppliesKeysAndKeepsState(t *testing.T) {
 
 // Publishes, purges and invalidations take effect while the old and the new process overlap.
 func TestRestartOverlap(t *testing.T) {
+	full(t)
 	t.Parallel()
 	n, _ := startRestartable(t, restartConfigFor(countingOrigin(t), `hosts: [`, `hosts: [{names: [site.example], origin: published}, `))
 	publish := func(text string) {
@@ -289,6 +290,7 @@ func awaitDrainTimeout(t *testing.T, n *node, processes int) {
 }
 
 func TestDownloadsOutlastDrainTimeoutAfterRestart(t *testing.T) {
+	full(t)
 	t.Parallel()
 	n := startShortDrainNode(t)
 	var downloads []func()
@@ -306,6 +308,7 @@ func TestDownloadsOutlastDrainTimeoutAfterRestart(t *testing.T) {
 // A request that is pipelined behind a long download gets no error response and does not truncate the
 // download. The connection is closed instead, so the client can retry.
 func TestPipelinedRequestBehindADownloadAfterRestart(t *testing.T) {
+	full(t)
 	t.Parallel()
 	n := startShortDrainNode(t)
 	request := "GET " + scriptedResponseTarget("size", "20MB", "header", "Cache-Control:no-store") + " HTTP/1.1\r\nHost: a\r\n\r\n"
@@ -334,6 +337,7 @@ func TestPipelinedRequestBehindADownloadAfterRestart(t *testing.T) {
 }
 
 func TestLongDownloadsDoNotBlockRestartOrStop(t *testing.T) {
+	full(t)
 	t.Parallel()
 	const restarts, kept = 9, 4 // restarts is one more than the limit on draining processes
 	n := startShortDrainNode(t)

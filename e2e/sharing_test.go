@@ -192,6 +192,7 @@ func TestSharingHops(t *testing.T) {
 
 // A stopping owner drains clients and other nodes within a single drain_timeout.
 func TestSharingOwnerStopsWithinDrainTimeout(t *testing.T) {
+	full(t)
 	t.Parallel()
 	const timeout = 5 * time.Second
 	c := startSharing(t, "ams", "fra")

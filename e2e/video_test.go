@@ -66,6 +66,7 @@ func (v videoTier) collapsedCount(t *testing.T) int {
 }
 
 func TestLiveVideo(t *testing.T) {
+	full(t)
 	t.Parallel()
 	mux, healthy := http.NewServeMux(), new(atomic.Bool)
 	healthy.Store(true)

@@ -19,6 +19,7 @@ import (
 // being filled, and the garbage collector runs constantly. If it frees memory that is still in use, the
 // process crashes within seconds.
 func TestCollectorWithShutWindows(t *testing.T) {
+	full(t)
 	t.Setenv("E2E_ORIGIN", startOrigin(t).url)
 	t.Setenv("GOGC", "5")
 	t.Setenv("GOMAXPROCS", "8")

@@ -237,6 +237,9 @@ func (c slowConn) Read(b []byte) (int, error) {
 }
 
 func TestCongestedOwnerIsSkipped(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits in real time")
+	}
 	body := randomString(200_000)
 	_, requester, owner := startOwnerAndRequester(t, "", serveFile(`"1"`, body))
 	m := requester.peers.memberSnapshot.Load().members[owner.name]

@@ -54,6 +54,9 @@ func (s *sim) snapshotOrRestore(n *simNode) {
 
 // Disks are restored and cloned in addition to the other faults, in clusters with mixed releases.
 func TestSimulationWithImages(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long simulation")
+	}
 	first, seeds := uint64(1), uint64(60)
 	if os.Getenv("EDGE_TEST_SEED") != "" {
 		first, seeds = testseed.For(t), 1

@@ -126,6 +126,9 @@ func rollingRestarts(t *testing.T, seed uint64, batch, purgers int) {
 }
 
 func TestRollingRestartsOf64Nodes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long simulation")
+	}
 	t.Parallel()
 	rollingRestarts(t, 1, 32, 4)
 }
@@ -192,6 +195,9 @@ func (s *sim) awaitReplication(n *simNode) {
 }
 
 func TestRestartsRestoresAndClones(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long simulation")
+	}
 	t.Parallel()
 	simulateRestartsAndRestores(t, 1, 100, logsMax)
 }

@@ -4,8 +4,7 @@
 set -euo pipefail
 
 # Columns: required command or file, its package, what is skipped without it.
-test_needs='gcc gcc the race detector
-shellcheck shellcheck the check of shell scripts
+test_needs='shellcheck shellcheck the check of shell scripts
 curl curl end-to-end tests with curl
 zstd zstd decoding of dictionary compression by zstd
 chromium chromium end-to-end tests in a browser
@@ -17,9 +16,10 @@ delv bind9-dnsutils validation of signed answers by delv
 dig bind9-dnsutils end-to-end tests with dig
 kdig knot-dnsutils end-to-end tests with kdig
 unbound unbound validation of signed answers by a resolver
-systemd-analyze systemd tests of the systemd units
-promtool prometheus tests of the alert rules and dashboards'
-full_needs='node nodejs the check of JavaScript, and tests with clients and servers from npm
+systemd-analyze systemd tests of the systemd units'
+full_needs='gcc gcc the race detector
+promtool prometheus tests of the alert rules and dashboards
+node nodejs the check of JavaScript, and tests with clients and servers from npm
 npm npm the check of JavaScript, and tests with clients and servers from npm
 /usr/lib/python3/dist-packages/grpc python3-grpcio tests with the gRPC of Python
 /usr/lib/python3/dist-packages/websockets python3-websockets tests with the WebSockets of Python
@@ -59,6 +59,7 @@ hitch hitch the comparison with Varnish
 h2o h2o the comparison with h2o
 gtlsserver ngtcp2-server the comparison with ngtcp2
 ip iproute2 the emulated network
+chromium chromium the times of page loads
 wrk wrk load over HTTP/1.1
 h2load nghttp2-client load over HTTP/2
 dnsperf dnsperf load over DNS

@@ -25,7 +25,7 @@ jobs:
           persist-credentials: false
       # The checkout belongs to the runner's user, not to root.
       - run: git config --global --add safe.directory '*'
-      - run: make test
+      - run: make test check unit
 
   govulncheck:
     runs-on: ubuntu-24.04
