@@ -51,8 +51,9 @@ type simPage struct {
 	doubts  int // purges and writes that may reach a node at any moment
 	// Until mayDropUntil, all nodes have a reason to drop the page.
 	mayDropUntil time.Time
-	unstorableAt time.Time // the latest response that could not be stored
-	privateAt    time.Time // the latest private one, after which nobody waits for a minute
+	unstorableAt time.Time                // the latest response that could not be stored
+	privateAt    time.Time                // the latest private one, after which nobody waits for a minute
+	variedAt     map[netip.Addr]time.Time // the latest response with Vary to each node
 	fetches      []simFetch
 	events       []string
 }
@@ -62,7 +63,7 @@ func newSimPage(r *rand.Rand, i int) *simPage {
 		path: fmt.Sprintf("/d%d/p%d", i%2, i), size: spread(r, 300, 100_000),
 		ttl: pick(r, 0, 2*time.Second, 10*time.Second, 30*time.Second, 10*time.Minute, 60*simDay, 60*simDay),
 		swr: pick(r, 0, 0, 30*time.Second), sie: pick(r, 0, time.Minute, simDay, simDay, simDay),
-		personal: r.IntN(4) == 0, vary: pick(r, "", "", "Accept-Encoding", "X-Device"),
+		personal: r.IntN(4) == 0, vary: pick(r, "", "", "Accept-Encoding", "X-Device"), variedAt: map[netip.Addr]time.Time{},
 	}
 	if i == 0 { // one large page is enough, and large pages take most of the CPU time
 		p.size = pick(r, 300_000, 1_200_000, 1_200_000, 2_200_000, 3_500_000)
@@ -258,6 +259,7 @@ func (e *simEndpoint) render(p *simPage, r *http.Request, h http.Header) (status
 	h.Set("Cache-Tag", p.path[1:3])
 	if p.vary != "" {
 		h.Set("Vary", p.vary)
+		p.variedAt[from] = time.Now()
 	}
 	if gone {
 		h.Set("Cache-Control", "no-store")
