@@ -26,7 +26,7 @@ SOAKTIME ?= 10m
 MUTATE ?= access access/htpasswd access/signedurl cache/cachekey cache/policy cache/purged dictionary measure message origin/files publish/rules purge/forms
 
 .DEFAULT_GOAL := help
-.PHONY: help build dist package image release install run quick test test-full test-kubernetes simulate soak check check-basic check-shell check-js check-idle check-modules compile short unit race without-race e2e e2e-listed bench bench-short bench-hitratio bench-store fuzz mutate setup setup-full deploy-test clean
+.PHONY: help build dist package image release install run quick test test-full test-kubernetes simulate soak check check-basic check-shell check-js check-idle check-modules compile unit race without-race e2e e2e-listed bench bench-short bench-hitratio bench-store fuzz mutate setup setup-full deploy-test clean
 
 help: ## print this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -61,10 +61,11 @@ quick: check-basic ## gofmt, vet, the short unit tests and one seed of the combi
 	$(GOTEST) -short -p $(WAITING) $(UNITS)
 	$(GOTEST) -count=1 -run '^TestCombinations$$' ./e2e
 
-# Each line pairs a step that mostly waits with one that computes.
+# -j2 pairs a step that mostly waits with one that computes.
 test: ## set up; gofmt, vet, the short unit and end-to-end tests, and ten seeds of the simulation
 	@$(MAKE) --no-print-directory -j2 setup compile
-	@$(MAKE) --no-print-directory -j2 check-idle short
+	$(GOTEST) -short -p $(WAITING) $(UNITS)
+	@$(MAKE) --no-print-directory -j2 check-idle e2e
 	@echo "SKIPPED: staticcheck, the race detector and the slow tests (make test-full runs them)"
 
 # .ci/run sets EDGE_FULL_LIST to a file, in which make test lists the end-to-end tests that
@@ -140,15 +141,12 @@ check-js:
 	tools/eslint.sh
 
 check-idle:
-	@nice -n 19 $(MAKE) --no-print-directory check-basic check-shell
+	@nice -n 19 $(MAKE) --no-print-directory check-basic check-shell simulate SEED=1 SEEDS=10
 
-# The compiler is faster with a large heap. It gets a step of its own, because the tests must not inherit GOGC.
+# The compiler needs less CPU time with a large heap and one thread. The tests must not inherit these settings.
 compile:
-	GOGC=800 $(GO) list -export -test -f '{{""}}' ./...
-
-short:
-	EDGE_SEEDS=10 $(GOTEST) -short -p $(SLOW) $(UNITS)
-	@$(MAKE) --no-print-directory e2e
+	$(GO) mod download
+	GOGC=400 GOMAXPROCS=1 GODEBUG=madvdontneed=0 $(GO) list -p $(SLOW) -export -test -f '{{""}}' ./...
 
 unit:
 	$(GOTEST) -timeout 20m $(UNITS)

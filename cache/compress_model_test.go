@@ -242,6 +242,9 @@ func (m *codingModel) checkWhole(r *message.Request, w *recorder, e *resourceVer
 // For any sequence of requests, changes and delays, each body has an accepted coding and decodes to the
 // version that its ETag identifies.
 func TestCodingModel(t *testing.T) {
+	if testing.Short() {
+		t.Skip("many random requests")
+	}
 	seed := testseed.For(t)
 	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
 		encoded := uint64(0)

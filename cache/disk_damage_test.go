@@ -83,6 +83,9 @@ func TestCorruptBodyIsRefetched(t *testing.T) {
 
 // Only lost slices are refetched, even in the middle of a response, which stays correct.
 func TestOnlyCorruptSliceIsRefetched(t *testing.T) {
+	if testing.Short() {
+		t.Skip("moves large bodies")
+	}
 	const parts = 24
 	for name, damage := range map[string]func(t *testing.T, path string, at int64){
 		"a bit flipped": func(t *testing.T, path string, at int64) { overwrite(t, path, at+500_000) },

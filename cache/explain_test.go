@@ -20,6 +20,9 @@ import (
 // Explain predicts a hit if and only if the next request is a hit, after any sequence of fetches,
 // purges, fences and restarts.
 func TestExplainPredictsHits(t *testing.T) {
+	if testing.Short() {
+		t.Skip("many random requests")
+	}
 	t.Parallel()
 	seen := map[string]int{}
 	seeds := uint64(3)

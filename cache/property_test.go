@@ -36,6 +36,8 @@ func TestRandomRequestsNeverLeakOrMixResponses(t *testing.T) {
 	runs := uint64(propertyRuns)
 	if os.Getenv("EDGE_FULL") != "" {
 		runs = propertyRunsFull
+	} else if testing.Short() {
+		runs = 1
 	}
 	var stored, freshened, collapsed uint64
 	for _, tiers := range []string{"memory", "tiered"} {

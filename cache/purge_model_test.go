@@ -370,6 +370,8 @@ func TestPurgeModel(t *testing.T) {
 	runs := uint64(6)
 	if os.Getenv("EDGE_FULL") != "" {
 		runs = 40
+	} else if testing.Short() {
+		runs = 2
 	}
 	runPurgeModel(t, runs)
 }

@@ -18,6 +18,9 @@ import (
 
 // Downloading a large file takes one origin request, even if the client is slow.
 func TestDownloadIsOneRequest(t *testing.T) {
+	if testing.Short() {
+		t.Skip("moves large bodies")
+	}
 	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
 		size := int64(sliceThreshold + 5)
 		b, o := newRangeFixture(t, size, disk)

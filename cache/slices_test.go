@@ -348,6 +348,9 @@ func TestMultipleRanges(t *testing.T) {
 // With random ranges, evictions and changes of the representation, every complete response contains
 // bytes of only one representation.
 func TestRandomRangesNeverMix(t *testing.T) {
+	if testing.Short() {
+		t.Skip("many random requests")
+	}
 	seed := testseed.For(t)
 	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
 		r := rand.New(rand.NewPCG(seed, 1))

@@ -69,6 +69,9 @@ func TestStories(t *testing.T) {
 		name := strings.TrimSuffix(filepath.Base(file), ".txt") + rfcSections(data)
 		for _, tiers := range []string{"memory", "tiered"} {
 			t.Run(name+"/"+tiers, func(t *testing.T) {
+				if testing.Short() && tiers == "tiered" {
+					t.Skip("a disk store makes long waits slow")
+				}
 				synctest.Test(t, func(t *testing.T) { runStory(t, txtar.Parse(data), tiers == "tiered") })
 			})
 		}

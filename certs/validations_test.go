@@ -49,6 +49,9 @@ func (w *testCluster) maxHourlyValidations() (most int) {
 }
 
 func TestAutomaticOrdersReserveAValidationForTheOperator(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long simulation")
+	}
 	cfg := configFor(testHost)
 	for name, disturb := range map[string]func(*testCluster, []*simNode, int){
 		"waiting": func(*testCluster, []*simNode, int) {},

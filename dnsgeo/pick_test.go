@@ -202,6 +202,9 @@ func TestPickDistributesByWeight(t *testing.T) {
 // A site sheds the given percentage of its clients. A network that is shed stays shed as the percentage
 // grows.
 func TestPickShedsConsistently(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long simulation")
+	}
 	d := &dynamicName{name: "www.cdn.example.", nodesPerAnswer: 2, sitesPerAnswer: 1, whenDown: "all"}
 	const networks = 4000
 	gone := map[int]bool{}

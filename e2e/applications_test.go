@@ -13,6 +13,7 @@ import (
 )
 
 func TestCancelledWatchesKeepTheirConnection(t *testing.T) {
+	full(t)
 	t.Parallel()
 	o := startLongLivedOrigin(t, true)
 	n := longLivedConfig{origin: "protocol: h2"}.start(t, o.URL)

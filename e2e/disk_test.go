@@ -262,6 +262,7 @@ func TestFailingDisk(t *testing.T) {
 
 // A directory that is read-only at startup is skipped, and is used once it becomes writable.
 func TestReadOnlyAtStart(t *testing.T) {
+	full(t)
 	disk := mountSmallDisk(t, 100)
 	remount := func(how string) {
 		t.Helper()

@@ -228,6 +228,7 @@ dns:
 // A DNS server that has just started waits for reports from the other nodes before it answers.
 // Otherwise it would briefly send all clients to itself, and resolvers would cache that.
 func TestDNSWaitsForPeersAtStart(t *testing.T) {
+	full(t)
 	p := startSites(t, true)
 	p.awaitAnswers(t, "each client is sent to its site, by every responder", [3]string{"10.1.0.10", "10.2.0.10", "10.3.0.10"})
 	p.edges[0].kill()

@@ -108,6 +108,7 @@ func hostCounters(t *testing.T, nodes []*clusterNode) map[string]int {
 }
 
 func TestIncidentNodeCutOff(t *testing.T) {
+	full(t)
 	t.Parallel()
 	nodes := startClusterOnMachines(t, "http://127.0.0.1:1", 3)
 	status := func(n *clusterNode) string {

@@ -151,6 +151,7 @@ func TestPurgesWithTheFirstRelease(t *testing.T) {
 // A node is declared gone and returns under the same name. It is fenced until edge nodes in readmits
 // it.
 func TestGoneNodeCanRejoin(t *testing.T) {
+	full(t)
 	t.Parallel()
 	nodes := startCluster(t, "http://127.0.0.1:1", 2)
 	a, b := nodes[0], nodes[1]

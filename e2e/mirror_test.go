@@ -32,6 +32,7 @@ func writeRelease(t *testing.T, dir string, version int, at time.Time) {
 
 // A plain web server sends no Cache-Control, so edge guesses a TTL of a day for the old release.
 func TestAptSeesANewRelease(t *testing.T) {
+	full(t)
 	requireProgram(t, "apt-get")
 	t.Parallel()
 	repository := t.TempDir()

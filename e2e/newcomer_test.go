@@ -13,6 +13,7 @@ import (
 // TestNewcomer follows a new user's first steps: clone, `make`, `make run`, the suggested commands,
 // Ctrl-C.
 func TestNewcomer(t *testing.T) {
+	full(t)
 	requireProgram(t, "git")
 	requireProgram(t, "make")
 	clone := filepath.Join(t.TempDir(), "edge")

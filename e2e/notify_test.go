@@ -49,6 +49,15 @@ func (n *node) awaitCheck(t *testing.T, want int) {
 	})
 }
 
+func TestRefusedReloadIsNotified(t *testing.T) {
+	t.Parallel()
+	hook := startWebhook(t, "1s")
+	n := startOperatedCluster(t, numberingOrigin(t).URL, hook.settings, "")[0]
+	n.editConfig(t, "origins:", "misspelled:")
+	hook.awaitOnce(t, "WARNING `the last reload was refused")
+	n.awaitVisit(t, "200 OK")
+}
+
 // The sender dies during an outage of the origin, and returns after it.
 func TestNotifications(t *testing.T) {
 	full(t)
@@ -95,6 +104,7 @@ func TestNotifications(t *testing.T) {
 }
 
 func TestFailedRenewalIsNotified(t *testing.T) {
+	full(t)
 	f, hook := newCertFleet(t, 1, longLifetime).start(), startWebhook(t, "1s")
 	n := f.nodes[0]
 	f.addHosts(f.nodes, customerName)

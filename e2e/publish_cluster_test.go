@@ -100,6 +100,7 @@ func (m *member) startStandaloneCopy(t *testing.T) *node {
 }
 
 func TestPublishToOfflineAndNewNodes(t *testing.T) {
+	full(t)
 	t.Parallel()
 	cdn := startSiteCDN(t, 3, 0)
 	a, b, c := cdn.nodes[0], cdn.nodes[1], cdn.nodes[2]

@@ -44,6 +44,7 @@ func (c *siteCDN) awaitSameState(t *testing.T) {
 }
 
 func TestPublishWarnsOfTheLastCopy(t *testing.T) {
+	full(t)
 	t.Parallel()
 	cdn := startSiteCDN(t, 2, 0)
 	a, b := cdn.nodes[0], cdn.nodes[1]

@@ -27,6 +27,7 @@ hosts: [{names: ["*"], origin: site, response: {set: {X-Version: "VERSION"}}}]
 // During 20 reloads under load, or 100 with EDGE_FULL, no request fails, and downloads and a WebSocket
 // continue.
 func TestReloadsUnderLoad(t *testing.T) {
+	full(t)
 	o := startOrigin(t)
 	text := strings.Replace(versionedConfig, "ORIGIN", o.url, 1)
 	n, file := startConfigured(t, strings.ReplaceAll(text, "VERSION", "000"))

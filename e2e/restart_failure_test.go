@@ -15,6 +15,7 @@ import (
 
 // A restart that cannot succeed reports the reason, and no request fails.
 func TestFailedRestartChangesNothing(t *testing.T) {
+	full(t)
 	o, dir := startOrigin(t), t.TempDir()
 	n, file := startRestartable(t, restartConfigFor(o))
 	startSteadyClients(t, 200*time.Millisecond, httpClients(t, n))

@@ -358,6 +358,7 @@ func TestLongDownloadsDoNotBlockRestartOrStop(t *testing.T) {
 }
 
 func TestNodeCanStartAsSoonAsItHasStopped(t *testing.T) {
+	full(t)
 	t.Parallel()
 	n, _ := startRestartable(t, restartConfigFor(startOrigin(t), "drain_timeout: 5m", "drain_timeout: 2s, restart_timeout: 10m"))
 	beginDownload(t, newClient(t, n, "h3"), "/video/40MB.bin", 40_000_000)
@@ -368,6 +369,7 @@ func TestNodeCanStartAsSoonAsItHasStopped(t *testing.T) {
 }
 
 func TestOldProcessReleasesUnusedPort(t *testing.T) {
+	full(t)
 	t.Parallel()
 	o := startOrigin(t)
 	n, file := startRestartable(t, restartConfigFor(o))

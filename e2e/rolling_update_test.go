@@ -14,6 +14,7 @@ const rejoinTimeout = 5 * time.Second
 // Each node returns with its disk on a new address, and gets requests as soon as it is ready. Only the
 // page that was purged meanwhile is fetched from the origin.
 func TestRollingUpdateKeepsTheCache(t *testing.T) {
+	full(t)
 	t.Parallel()
 	c := startSharing(t, "fra", "fra", "fra")
 	var pages []string
@@ -67,6 +68,7 @@ func TestRollingUpdateKeepsTheCache(t *testing.T) {
 }
 
 func TestReturningNodeBecomesReadyWithoutPeers(t *testing.T) {
+	full(t)
 	t.Parallel()
 	c := startSharing(t, "fra", "fra")
 	for _, n := range c.nodes {

@@ -71,6 +71,9 @@ func TestLinks(t *testing.T) {
 }
 
 func TestLinksCannotMultiplyWithoutLimit(t *testing.T) {
+	if testing.Short() {
+		t.Skip("reaches a large limit")
+	}
 	links := linkSet{}
 	for i := range 7 * 20 {
 		links.add(fmt.Sprint(i%7, "/", i), fmt.Sprint("../", i%7+1))

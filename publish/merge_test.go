@@ -136,6 +136,9 @@ func TestPathOnAnEmptyNodeDoesNotReplaceTheSite(t *testing.T) {
 }
 
 func TestNodeThatMissedMoreChangesThanHistoryHolds(t *testing.T) {
+	if testing.Short() {
+		t.Skip("reaches a large limit")
+	}
 	inAnnouncingCluster(t, 2, func(t *testing.T, nodes []*testNode) {
 		a, b := nodes[0], nodes[1]
 		a.publish("secret.pdf", "secret")

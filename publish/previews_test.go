@@ -168,6 +168,9 @@ func TestAbandonedPreviewUploadIsDeleted(t *testing.T) {
 }
 
 func TestRemovedPreviewsAreLimited(t *testing.T) {
+	if testing.Short() {
+		t.Skip("reaches a large limit")
+	}
 	inCluster(t, 1, func(t *testing.T, nodes []*testNode) {
 		n := nodes[0]
 		for i := range removalsMax + 30 {

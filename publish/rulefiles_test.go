@@ -88,6 +88,9 @@ func TestRuleFilesOfOlderReleasesStayInactive(t *testing.T) {
 }
 
 func TestParsedRulesAreLimited(t *testing.T) {
+	if testing.Short() {
+		t.Skip("reaches a large limit")
+	}
 	inCluster(t, 1, func(t *testing.T, nodes []*testNode) {
 		a := nodes[0]
 		limitPreviews(nodes, PreviewConfig{Max: 100})

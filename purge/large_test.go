@@ -34,6 +34,9 @@ func wantPurgesWithoutFences(t *testing.T, nodes []*replicatorNode, want int) {
 
 // No list is refused, and none fences a distant node, however many clients and nodes send them.
 func TestLargePurgesFenceNobody(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long simulation")
+	}
 	for _, c := range []struct{ nodes, senders, clients, batches int }{{3, 1, 1, 6}, {3, 3, 4, 2}, {2, 1, 20, 1}, {partialEntriesMax + 2, partialEntriesMax + 2, 1, 1}} {
 		synctest.Test(t, func(t *testing.T) {
 			_, nodes := startDistantNodes(t, c.nodes)
@@ -55,6 +58,9 @@ func TestLargePurgesFenceNobody(t *testing.T) {
 }
 
 func TestLargestPurgeReachesADistantNode(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long simulation")
+	}
 	for _, c := range []struct {
 		name           string
 		bytesPerSecond int

@@ -227,6 +227,9 @@ func (s *sim) restartOften(node, times int) {
 // A purge that only one node has still reaches the others, even if that node was absent while they
 // added more logs than an earlier release's position can list.
 func TestPurgeOfLongAbsentNodeIsReplicated(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long simulation")
+	}
 	s := newFaultFreeSim(t, 3)
 	s.keepReceipts()
 	served := s.cachePage(1)
@@ -247,6 +250,9 @@ func TestPurgeOfLongAbsentNodeIsReplicated(t *testing.T) {
 // Nodes evict the oldest logs. If a node is restored from a snapshot older than that, only that node
 // purges its cache.
 func TestRestoreFromBeforeLogEviction(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long simulation")
+	}
 	s := newFaultFreeSim(t, 3)
 	s.keepReceipts()
 	s.limitLogs(128)

@@ -168,6 +168,9 @@ func TestDrainReportsStuckHandlers(t *testing.T) {
 }
 
 func TestDrainSendsConnectionCloseOnHTTP1(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits in real time")
+	}
 	g := newBlockingHandler()
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/quick" {
@@ -218,6 +221,9 @@ func TestDrainSendsConnectionCloseOnHTTP1(t *testing.T) {
 }
 
 func TestDrainSendsGoawayOnHTTP2(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits in real time")
+	}
 	g := newBlockingHandler()
 	e := start(t, setup{handler: g.ServeHTTP})
 	c := e.rawHTTP2(t)
@@ -250,6 +256,9 @@ func TestDrainSendsGoawayOnHTTP2(t *testing.T) {
 }
 
 func TestDrainSendsGoawayOnHTTP3(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits in real time")
+	}
 	g := newBlockingHandler()
 	e := start(t, setup{handler: g.ServeHTTP})
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)

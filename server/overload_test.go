@@ -48,6 +48,9 @@ func (e *edge) keepOverloaded(t *testing.T) {
 }
 
 func TestQueuedBurstIsServed(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits in real time")
+	}
 	var clients []net.Conn
 	e := start(t, setup{onListening: func(e *edge) { clients = e.queueClients(50, 600*time.Millisecond) }})
 	for i, c := range clients {

@@ -24,6 +24,9 @@ func segmentFileBytes(t testing.TB, dir string) (total int64) {
 
 // A smaller budget takes effect quickly and keeps the newest objects. A larger budget is used too.
 func TestDiskApply(t *testing.T) {
+	if testing.Short() {
+		t.Skip("fills a disk")
+	}
 	dir := t.TempDir()
 	tune := defaultTuning
 	r := startDisk(t, configsOf(128<<20, dir), tune)

@@ -173,6 +173,9 @@ func TestOpenDiskErrors(t *testing.T) {
 // TestDiskTornTail truncates or zeroes the open segment at many offsets. Earlier objects survive,
 // truncated ones are missing, and new objects can be appended.
 func TestDiskTornTail(t *testing.T) {
+	if testing.Short() {
+		t.Skip("opens many damaged stores")
+	}
 	dir := t.TempDir()
 	r := startDisk(t, configsOf(64<<20, dir), smallTuning(osFS{}))
 	const n = 20

@@ -12,6 +12,9 @@ import (
 
 // TestDiskConformance runs the Store conformance suite on the disk tier.
 func TestDiskConformance(t *testing.T) {
+	if testing.Short() {
+		t.Skip("TestTieredConforms runs the same suite")
+	}
 	storetest.Run(t, func(t *testing.T) storetest.Subject {
 		config := []store.DiskConfig{{Path: t.TempDir(), Bytes: 256 * unit.MiB}}
 		d, stop := openRunning(t, config)

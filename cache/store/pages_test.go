@@ -12,9 +12,10 @@ import (
 )
 
 // EachPageSize runs a test with every page size of Linux on amd64 and arm64 that this kernel can imitate.
+// With -short it uses only the real one.
 func EachPageSize(t *testing.T, test func(t *testing.T, pageBytes int)) {
 	for _, pageBytes := range []int{4 << 10, 16 << 10, 64 << 10} {
-		if pageBytes >= os.Getpagesize() {
+		if pageBytes == os.Getpagesize() || pageBytes > os.Getpagesize() && !testing.Short() {
 			t.Run(fmt.Sprintf("%dKiB pages", pageBytes>>10), func(t *testing.T) { test(t, pageBytes) })
 		}
 	}

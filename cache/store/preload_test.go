@@ -115,6 +115,9 @@ func TestSweepWaitsForARestart(t *testing.T) {
 // Both processes die before each file operation of a restart in turn. No purged object returns, and a
 // kill loses no object.
 func TestCrashAtEachStepOfAHandOver(t *testing.T) {
+	if testing.Short() {
+		t.Skip("opens many damaged stores")
+	}
 	b := startTiered(t, osFS{}, 1, 0, t.TempDir())
 	b.fillAndWait(t, 0, 24)
 	mustSucceed(t, b.sweepByKind(t))
@@ -176,6 +179,9 @@ func restartUntilStep(t *testing.T, fs *faultFS, dir string, step int) (crashed 
 
 // No fault in a file, before or after the preload, restores a purged object. A preload changes no file.
 func TestDamageDuringAHandOver(t *testing.T) {
+	if testing.Short() {
+		t.Skip("opens many damaged stores")
+	}
 	const objects = 45
 	old, rng := startTiered(t, osFS{}, 1, 0, t.TempDir()), rand.New(rand.NewPCG(1, 1))
 	old.fillAndWait(t, 0, objects)

@@ -73,6 +73,9 @@ func TestSweepReadsThreeBlocksPerSegment(t *testing.T) {
 
 // Whatever happens to the names of a segment, a sweep removes all purged objects and no others.
 func TestSweepWithDamagedNames(t *testing.T) {
+	if testing.Short() {
+		t.Skip("opens many damaged stores")
+	}
 	const objects = 60
 	b := startTiered(t, osFS{}, 1, 0, t.TempDir())
 	fillDisk(t, b.disk, 0, objects, 12_000)

@@ -154,7 +154,12 @@ var fileFaults = []struct {
 
 // No fault in a single file restores a purged object, at that start or the next. A damaged segment
 // loses at most its own objects. After a clean stop, both Verify and the counters report every loss.
-func TestDamageCausesOnlyMisses(t *testing.T) { damageEveryFile(t, 1) }
+func TestDamageCausesOnlyMisses(t *testing.T) {
+	if testing.Short() {
+		t.Skip("opens many damaged stores")
+	}
+	damageEveryFile(t, 1)
+}
 
 func TestSoakDamageCausesOnlyMisses(t *testing.T) {
 	if os.Getenv("EDGE_SOAK") == "" {
