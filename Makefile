@@ -6,9 +6,9 @@ VERSION ?= $(shell git describe --tags --dirty 2>/dev/null || echo $(RELEASE)-$(
 GOBUILD  = $(GO) build -ldflags "-s -w -X main.version=$(VERSION)"
 TOOL     = $(GO) tool -modfile=tools/go.mod
 # One set of build flags for programs, checks and tests, so that each package is compiled once,
-# and once more for the race detector.
+# and once more for the race detector. Programs and tests are linked without DWARF, so none is generated.
 export CGO_ENABLED = 0
-export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
+export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath -gcflags=all=-dwarf=false
 # go test need not run vet, because the checks do.
 GOTEST   = $(GO) test -vet=off
 # Tests that mostly wait run two to a core.
