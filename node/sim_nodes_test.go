@@ -62,7 +62,7 @@ type simNode struct {
 	process  *simProcess // nil while the node is stopped
 	previous *simProcess
 	copies   map[simVariant]simCopy
-	refusals map[simVariant]time.Time // when a guest was refused a page of which the node had a copy
+	refusals map[simVariant]simRefusal
 	// Until mayDropUntil, the node has a reason to drop or hide any page.
 	mayDropUntil time.Time
 }
@@ -98,7 +98,7 @@ func (s *sim) build(r *rand.Rand) {
 	s.share = r.IntN(3) > 0
 	s.say("sites %s, one way to b %v and to c %v, share %v, %s", sites, distance['b'], distance['c'], s.share, origin)
 	for i := range len(sites) {
-		n := &simNode{name: fmt.Sprint("n", i+1), dir: s.t.TempDir(), ip: s.newHost(i + 1).ip, copies: map[simVariant]simCopy{}, refusals: map[simVariant]time.Time{}}
+		n := &simNode{name: fmt.Sprint("n", i+1), dir: s.t.TempDir(), ip: s.newHost(i + 1).ip, copies: map[simVariant]simCopy{}, refusals: map[simVariant]simRefusal{}}
 		n.yaml = strings.NewReplacer("{name}", n.name, "{dir}", n.dir, "{ip}", n.ip.String(), "{site}", sites[i:i+1], "{preset}", preset,
 			"{origin}", origin, "{share}", fmt.Sprint(s.share)).Replace(simConfig)
 		link := func(other netip.Addr, site byte) {

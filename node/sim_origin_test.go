@@ -53,6 +53,7 @@ type simPage struct {
 	mayDropUntil time.Time
 	unstorableAt time.Time                // the latest response that could not be stored
 	privateAt    time.Time                // the latest private one, after which nobody waits for a minute
+	confirmedAt  time.Time                // the latest refusal of a confirmation
 	variedAt     map[netip.Addr]time.Time // the latest response with Vary to each node
 	fetches      []simFetch
 	events       []string
@@ -237,7 +238,9 @@ func (e *simEndpoint) render(p *simPage, r *http.Request, h http.Header) (status
 		p.unstorableAt = time.Now()
 	}
 	if e.mode == simRefusing || gone && status == 0 {
-		p.mayDropUntil = time.Now().Add(simSlack)
+		if p.mayDropUntil = time.Now().Add(simSlack); r.UserAgent() == "edge-revalidation" {
+			p.confirmedAt = time.Now()
+		}
 	}
 	if status != 0 {
 		return status, nil
