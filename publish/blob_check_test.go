@@ -7,6 +7,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"edgecdn/internal/diskwait"
@@ -127,8 +128,11 @@ func TestStalledDisk(t *testing.T) {
 			inCluster(t, size, func(t *testing.T, nodes []*testNode) {
 				a, large := nodes[0], largeContent()
 				a.publish("large", large)
+				synctest.Wait() // the transfer to the peer may still hold a slot
 				for range diskwait.ThreadsMax {
-					a.diskSlots.Take(0)
+					if !a.diskSlots.Take(0) {
+						t.Fatal("a slot is in use, want all free")
+					}
 				}
 				began := time.Now()
 				got, err := a.getRange("large", 0, len(large))
