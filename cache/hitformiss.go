@@ -19,6 +19,8 @@ const (
 	detailHitForMiss = "hit-for-miss"
 	// useless304Suffix follows a key in the mark for a 304 that could not be stored, as with Set-Cookie.
 	useless304Suffix = "\n@304"
+	// noGuestsSuffix follows a salt in the mark for a body whose slices a guest could not fetch.
+	noGuestsSuffix = "\n@guests"
 )
 
 // hitForMissTable remembers keys whose last response was uncacheable, so that their requests do not
