@@ -53,6 +53,8 @@ type simWorld struct {
 	edited    []*simPage // the others never change
 	audience  []simRole
 	share     bool
+
+	checkRefusedAt time.Time // the latest 403 for a health check
 }
 
 type simNode struct {

@@ -53,7 +53,7 @@ type simPage struct {
 	mayDropUntil time.Time
 	unstorableAt time.Time                // the latest response that could not be stored
 	privateAt    time.Time                // the latest private one, after which nobody waits for a minute
-	confirmedAt  time.Time                // the latest refusal of a confirmation
+	confirmedAt  map[netip.Addr]time.Time // the latest refusal of each node's confirmation
 	variedAt     map[netip.Addr]time.Time // the latest response with Vary to each node
 	fetches      []simFetch
 	events       []string
@@ -64,7 +64,8 @@ func newSimPage(r *rand.Rand, i int) *simPage {
 		path: fmt.Sprintf("/d%d/p%d", i%2, i), size: spread(r, 300, 100_000),
 		ttl: pick(r, 0, 2*time.Second, 10*time.Second, 30*time.Second, 10*time.Minute, 60*simDay, 60*simDay),
 		swr: pick(r, 0, 0, 30*time.Second), sie: pick(r, 0, time.Minute, simDay, simDay, simDay),
-		personal: r.IntN(4) == 0, vary: pick(r, "", "", "Accept-Encoding", "X-Device"), variedAt: map[netip.Addr]time.Time{},
+		personal: r.IntN(4) == 0, vary: pick(r, "", "", "Accept-Encoding", "X-Device"),
+		variedAt: map[netip.Addr]time.Time{}, confirmedAt: map[netip.Addr]time.Time{},
 	}
 	if i == 0 { // one large page is enough, and large pages take most of the CPU time
 		p.size = pick(r, 300_000, 1_200_000, 1_200_000, 2_200_000, 3_500_000)
@@ -188,7 +189,9 @@ func (e *simEndpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			status, body = e.render(s.pages[i], r, h)
 		case r.URL.Path == "/health":
 			e.process(true)
-			status = max(simStatuses[e.mode], http.StatusOK)
+			if status = max(simStatuses[e.mode], http.StatusOK); status == http.StatusForbidden {
+				s.checkRefusedAt = time.Now()
+			}
 		default:
 			h.Set("Cache-Control", "max-age=86400")
 			body = simBytes()[:simOtherFileBytes]
@@ -239,7 +242,7 @@ func (e *simEndpoint) render(p *simPage, r *http.Request, h http.Header) (status
 	}
 	if e.mode == simRefusing || gone && status == 0 {
 		if p.mayDropUntil = time.Now().Add(simSlack); r.UserAgent() == "edge-revalidation" {
-			p.confirmedAt = time.Now()
+			p.confirmedAt[from] = time.Now()
 		}
 	}
 	if status != 0 {
