@@ -10,7 +10,7 @@ trap 'rm -rf "$root"' EXIT
 goroot=$(go env GOROOT) modules=$(go env GOMODCACHE)/cache/download
 
 go mod download
-mkdir -p "$root"/{bin,etc/ssl/certs,usr/local,tmp,root,modules}
+mkdir -p "$root"/{bin,etc/ssl/certs,usr/local,tmp,root,modules,compiled}
 chmod 1777 "$root/tmp"
 cp "$(command -v busybox)" "$root/bin/busybox"
 "$root/bin/busybox" --install -s "$root/bin" && for link in "$root"/bin/*; do [ -L "$link" ] && ln -sf busybox "$link"; done
@@ -28,6 +28,17 @@ go list -m all >/dev/null
 cp -r "$goroot" "$root/usr/local/go"
 rm -rf "$root"/usr/local/go/{test,doc,api}
 
+# This machine's compiled packages, so that the three builds in containers need not compile them again.
+# A file ID-d holds a package, and the small files that name its ID are the index.
+for arch in amd64 arm64; do
+	CGO_ENABLED=0 GOARCH=$arch go list -trimpath -deps -export -f '{{.Export}}' edgecdn/cmd/edge edgecdn/cmd/origin
+done | grep -o '../[^/]*-d$' >"$root/tmp/packages"
+(
+	cd "$(go env GOCACHE)"
+	grep -rlF --include '*-a' -f <(cut -c4-67 "$root/tmp/packages") . | cat - "$root/tmp/packages" | tar -c -T -
+) | tar -C "$root/compiled" -x
+
 tar -C "$root" -c . | docker import \
 	--change 'ENV PATH=/usr/local/go/bin:/bin' --change 'ENV HOME=/root' --change 'ENV GOTOOLCHAIN=local' \
-	--change 'ENV GOPROXY=file:///modules' --change 'ENV GONOSUMDB=*' --change 'ENV GOFLAGS=-p=2' - "$name"
+	--change 'ENV GOPROXY=file:///modules' --change 'ENV GONOSUMDB=*' \
+	--change 'ENV GOCACHE=/compiled' --change "ENV GOFLAGS=\"-p=2 $(go env GOFLAGS)\"" - "$name"
