@@ -60,7 +60,8 @@ func buildWithClock(t *testing.T) string {
 	}
 	writeFile(t, filepath.Join(dir, "overlay.json"), string(overlay))
 	program := filepath.Join(dir, "edge")
-	if out, err := build("edge", program, "-overlay", filepath.Join(dir, "overlay.json")); err != nil {
+	// Nearly every package depends on time and is compiled again, which is quicker without inlining.
+	if out, err := build("edge", program, "-gcflags=all=-l -dwarf=false", "-overlay", filepath.Join(dir, "overlay.json")); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	return program

@@ -23,7 +23,7 @@ func apiProgram(t *testing.T, pkg string) string {
 	full(t)
 	program := filepath.Join(binDir, path.Base(pkg))
 	cmd := exec.Command("go", "build", "-C", "apis", "-o", program, pkg)
-	cmd.Env = append(cmd.Environ(), "CGO_ENABLED=0")
+	cmd.Env = compilerEnv("CGO_ENABLED=0")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("build %s: %v\n%s", pkg, err, out)
 	}

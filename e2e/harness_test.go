@@ -48,15 +48,20 @@ func testMain(m *testing.M) int {
 	return m.Run()
 }
 
+// compilerEnv returns the environment for a build. The compiler and the linker need less CPU time with a large heap.
+func compilerEnv(settings ...string) []string {
+	return append(append(os.Environ(), "GOGC=400", "GODEBUG=madvdontneed=0"), settings...)
+}
+
 // build compiles a program as `make build` does, with optional extra flags.
 func build(name, to string, flags ...string) ([]byte, error) {
 	args := append(append([]string{"build", "-trimpath"}, flags...), "-o", to, "./cmd/"+name)
 	cmd := exec.Command("go", args...)
 	cmd.Dir = ".."
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
+	cmd.Env = compilerEnv("CGO_ENABLED=0")
 	for _, flag := range flags {
 		if flag == "-race" {
-			cmd.Env = append(os.Environ(), "CGO_ENABLED=1")
+			cmd.Env = compilerEnv("CGO_ENABLED=1")
 		}
 	}
 	return cmd.CombinedOutput()

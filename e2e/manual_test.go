@@ -229,7 +229,7 @@ func (m *manual) provision(t *testing.T, source string, origin *machine) {
 func (m *manual) makePackages(t *testing.T) string {
 	first, _, _ := strings.Cut(m.take(t, "install.md", "make package"), "\n")
 	cmd := exec.Command("sh", "-ec", first)
-	cmd.Dir, cmd.Env = copyOfSource(t), append(os.Environ(), "VERSION=v1.2.3")
+	cmd.Dir, cmd.Env = copyOfSource(t), compilerEnv("VERSION=v1.2.3")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", first, err, out)
 	}

@@ -41,7 +41,9 @@ func releasedEdge(t *testing.T, commit string) string {
 		t.Skipf("SKIPPED: commit %s is not in this checkout; fetch the history, or set EDGE_RELEASE_%[1]s to its binary", commit)
 	}
 	const script = `git -C .. archive "$0" | tar -x -C "$1" && cd "$1" && CGO_ENABLED=0 go build -trimpath -o "$2" ./cmd/edge`
-	if out, err := exec.Command("sh", "-c", script, commit, t.TempDir(), program).CombinedOutput(); err != nil {
+	cmd := exec.Command("sh", "-c", script, commit, t.TempDir(), program)
+	cmd.Env = compilerEnv()
+	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("build %s: %v\n%s", commit, err, out)
 	}
 	return program

@@ -24,7 +24,7 @@ const releaseVersion = "v1.2.3"
 
 // releaseEnv sets a fixed build time, because a copy of the source has no commit to take it from.
 func releaseEnv() []string {
-	return append(os.Environ(), "ARCHES=amd64", "SOURCE_DATE_EPOCH=1700000000")
+	return compilerEnv("ARCHES=amd64", "SOURCE_DATE_EPOCH=1700000000")
 }
 
 // A release built in another directory, with other file times and modes, is byte-identical.
