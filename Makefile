@@ -17,6 +17,12 @@ WAITING  = $(shell expr 2 \* $$(getconf _NPROCESSORS_ONLN))
 SLOW     = $(shell expr 1 + $$(getconf _NPROCESSORS_ONLN))
 # The packages with unit tests.
 UNITS    = $$($(GO) list -e ./... | grep -v '/e2e$$')
+# The race detector skips the tests that only read source or replay traces.
+RACED    = $$($(GO) list -e ./... | grep -vxE 'edgecdn(/e2e|/bench)?')
+# The end-to-end tests that build and install edge. They use about one core, and can share the machine.
+INSTALLS = ^Test(Ansible|Containers|Manual|Packages|Reproducible)$$
+# The compiler needs less CPU time with a large heap and one thread. The tests must not inherit these settings.
+COMPILE  = GOGC=400 GOMAXPROCS=1 GODEBUG=madvdontneed=0 $(GO) list -p $(SLOW) -export -f '{{""}}'
 # Installation prefix.
 PREFIX  ?= /usr/local
 # How long each fuzz target and each soak test runs.
@@ -26,7 +32,7 @@ SOAKTIME ?= 10m
 MUTATE ?= access access/htpasswd access/signedurl cache/cachekey cache/policy cache/purged dictionary measure message origin/files publish/rules purge/forms
 
 .DEFAULT_GOAL := help
-.PHONY: help build dist package image release install run quick test test-full test-kubernetes simulate soak check check-basic check-shell check-js check-idle check-modules compile unit race without-race e2e e2e-listed bench bench-short bench-hitratio bench-store fuzz mutate setup setup-full deploy-test clean
+.PHONY: help build dist package image release install run quick test test-full test-kubernetes simulate soak check check-basic check-shell check-js check-idle check-full-idle check-modules compile compile-full unit race without-race e2e e2e-full e2e-install bench bench-short bench-hitratio bench-store fuzz mutate setup setup-full deploy-test clean
 
 help: ## print this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -71,7 +77,9 @@ test: ## set up; gofmt, vet, the short unit and end-to-end tests, and ten seeds 
 # .ci/run sets EDGE_FULL_LIST to a file, in which make test lists the end-to-end tests that
 # EDGE_FULL changes. make test-full then omits the others.
 test-full: export EDGE_FULL = 1
-test-full: setup setup-full check check-js check-modules race $(if $(EDGE_FULL_LIST),without-race,unit) simulate deploy-test test-kubernetes $(if $(EDGE_FULL_LIST),e2e-listed,e2e) ## like test, plus all linters, the race detector and the slow tests
+test-full: setup setup-full ## like test, plus all linters, the race detector and the slow tests
+	@$(MAKE) --no-print-directory -j2 check-full-idle e2e-full
+	@$(MAKE) --no-print-directory -j2 race e2e-install $(if $(EDGE_FULL_LIST),without-race,unit)
 
 test-kubernetes: ## run docs/guides/kubernetes.md on a real cluster of three nodes; needs root, cgroup v1 and micromamba
 	@tools/setup.sh kubernetes
@@ -122,7 +130,7 @@ check-basic:
 	@unformatted=$$(gofmt -l .); if [ -n "$$unformatted" ]; then echo "not formatted (run gofmt -w):"; echo "$$unformatted"; exit 1; fi
 	$(GO) vet ./...
 
-check check-basic: export GOGC = 400
+check check-basic check-modules deploy-test: export GOGC = 400
 check: check-basic check-shell
 	$(GO) mod tidy -diff
 	$(TOOL) actionlint .github/workflows/*.yml
@@ -143,23 +151,31 @@ check-js:
 check-idle:
 	@nice -n 19 $(MAKE) --no-print-directory check-basic check-shell simulate SEED=1 SEEDS=10
 
-# The compiler needs less CPU time with a large heap and one thread. The tests must not inherit these settings.
+check-full-idle:
+	@nice -n 19 $(MAKE) --no-print-directory compile-full check check-js check-modules deploy-test simulate
+
 compile:
 	$(GO) mod download
-	GOGC=400 GOMAXPROCS=1 GODEBUG=madvdontneed=0 $(GO) list -p $(SLOW) -export -test -f '{{""}}' ./...
+	$(COMPILE) -test ./...
+
+# What later steps would otherwise compile while a test waits.
+compile-full:
+	! command -v gcc >/dev/null 2>&1 || CGO_ENABLED=1 $(COMPILE) -race -test $(RACED)
+	GOARCH=arm64 $(COMPILE) ./cmd/edge ./cmd/origin
 
 unit:
 	$(GOTEST) -timeout 20m $(UNITS)
 
-# Without the tests that only read source or replay traces, and with two seeds of the simulation. It needs a C compiler.
+# With two seeds of the simulation, and the usual number of random runs. It needs a C compiler.
+# By default the detector maps new memory for each large allocation, which costs many page faults.
+race: export GORACE = atexit_sleep_ms=0 clear_shadow_mmap_threshold=134217728
 race:
 	@command -v gcc >/dev/null 2>&1 || { echo "SKIPPED: race detector (no gcc)"; exec $(GOTEST) -timeout 20m $(UNITS); }; \
-	packages=$$($(GO) list ./... | grep -vxE 'edgecdn(/e2e|/bench)?') && \
-	EDGE_SEEDS=2 CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(GOTEST) -race -timeout 20m $$packages
+	EDGE_FULL= EDGE_SEEDS=2 CGO_ENABLED=1 $(GOTEST) -race -timeout 20m $(RACED)
 
-# The tests that both -short and the race detector may leave out.
+# The tests that both -short and the race detector may leave out or shorten.
 without-race:
-	files=$$(grep -rlx --include '*_test.go' '//go:build !race' .) && \
+	files=$$(grep -rlE --include '*_test.go' --exclude-dir e2e '^//go:build !race$$|"EDGE_FULL"' .) && \
 	$(GOTEST) -run "^($$(sed -n 's/^func \(Test[^(]*\).*/\1/p' $$files | paste -sd '|'))$$" $$(dirname $$files | sort -u)
 	$(GOTEST) ./server/congestion
 
@@ -175,6 +191,10 @@ deploy-test:
 e2e:
 	$(GOTEST) -count=1 -timeout 60m -parallel $(if $(EDGE_FULL),$(SLOW),$(WAITING)) ./e2e
 
-e2e-listed:
-	@test -s "$(EDGE_FULL_LIST)" || { echo "EDGE_FULL_LIST names no tests: run make test with it first"; exit 1; }
-	$(GOTEST) -count=1 -timeout 60m -parallel $(SLOW) -run "^($$(sort -u "$(EDGE_FULL_LIST)" | paste -sd '|'))$$" ./e2e
+e2e-full: test-kubernetes
+	@test -z "$(EDGE_FULL_LIST)" -o -s "$(EDGE_FULL_LIST)" || { echo "EDGE_FULL_LIST names no tests: run make test with it first"; exit 1; }
+	$(GOTEST) -count=1 -timeout 60m -parallel $(SLOW) -skip '$(INSTALLS)' \
+		$(if $(EDGE_FULL_LIST),-run "^($$(sort -u "$(EDGE_FULL_LIST)" | paste -sd '|'))$$") ./e2e
+
+e2e-install:
+	$(GOTEST) -count=1 -timeout 60m -run '$(INSTALLS)' ./e2e
