@@ -145,7 +145,12 @@ func loadResults(dir string) ([]*result, error) {
 
 // page returns the Markdown of docs/performance.md.
 func page(all []*result) string {
-	common := *all[0]
+	tables := map[string]int{}
+	for _, r := range all {
+		tables[r.Machine]++
+	}
+	// The first table from the most used machine sets the conditions that the others need not repeat.
+	common := *slices.MaxFunc(all, func(a, b *result) int { return tables[a.Machine] - tables[b.Machine] })
 	common.Load = 0
 	text := pageHead + summary(all) + pageMethod + common.conditions(nil) + ".\n"
 	if timing := common.timingFlags(); timing != "" {
