@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # standin.sh NAME: imports into Docker, under that name, a stand-in for the base image
 # of the Dockerfile's builder, made of this machine's Go, a static busybox, its
-# certificates, and the modules that go.mod names. For machines that can pull no
-# image; what it builds is what the Dockerfile says.
+# certificates, its compiled packages and the modules that go.mod names. For machines
+# that can pull no image; what it builds is what the Dockerfile says.
 set -euo pipefail
 name=$1
 root=$(mktemp -d)
