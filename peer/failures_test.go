@@ -279,7 +279,7 @@ func TestThousandClientsCauseOneFetch(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs an idle machine")
 	}
-	s := newSite(t, "", serveHello, slices.Repeat([]string{"fra"}, 10)...)
+	s := startSite(t, "", serveHello, slices.Repeat([]string{"fra"}, 10)...) // it would starve parallel tests
 	var clients sync.WaitGroup
 	for i := range 1000 {
 		clients.Go(func() { s.nodes[i%len(s.nodes)].expectBody("hello") })
@@ -296,12 +296,16 @@ func TestOriginFailsAfterItsHeader(t *testing.T) {
 		w.(http.Flusher).Flush()
 		abortResponse(w, r)
 	})
-	for _, target := range owner.ownedTargets("/", failuresMax) {
+	for i, target := range owner.ownedTargets("/", failuresMax) {
+		start := time.Now()
 		if got := requester.get(target); !strings.HasPrefix(got, "502") {
-			t.Errorf("%s: %s", target, got)
+			t.Errorf("%s: %s, want 502", target, got)
+		}
+		s.expectFetches(i + 1)
+		if time.Since(start) >= slowFailureThreshold && requester.peers.Suspended("o") != nil {
+			break // on a busy machine: one slow failure is enough
 		}
 	}
-	s.expectFetches(failuresMax)
 	if requester.peers.Suspended("o") == nil {
 		t.Error("the owner is not skipped, although the fault may be its own")
 	}

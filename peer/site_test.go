@@ -125,10 +125,15 @@ func (n *testNode) Await(_ context.Context, from string, barrier []byte, _ func(
 	return string(barrier) == from && !n.behindOnPurges.Load()
 }
 
-// newSite starts the nodes a, b, ... in the given sites. host is YAML for the only host; the
-// origin's shield is the site "shield".
+// newSite is startSite for a parallel test.
 func newSite(t *testing.T, host string, handler http.HandlerFunc, sites ...string) *site {
 	t.Parallel()
+	return startSite(t, host, handler, sites...)
+}
+
+// startSite starts the nodes a, b, ... in the given sites. host is YAML for the only host; the
+// origin's shield is the site "shield".
+func startSite(t *testing.T, host string, handler http.HandlerFunc, sites ...string) *site {
 	s := &site{t: t}
 	originServer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodGet {
