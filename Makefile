@@ -78,12 +78,13 @@ test: ## set up; gofmt, vet, the short unit and end-to-end tests, and ten seeds 
 # EDGE_FULL changes. make test-full then omits the others.
 test-full: export EDGE_FULL = 1
 test-full: setup setup-full ## like test, plus all linters, the race detector and the slow tests
+	@$(MAKE) --no-print-directory test-kubernetes
 	@$(MAKE) --no-print-directory -j2 check-full-idle e2e-full
 	@$(MAKE) --no-print-directory -j2 race e2e-install $(if $(EDGE_FULL_LIST),without-race,unit)
 
 test-kubernetes: ## run docs/guides/kubernetes.md on a real cluster of three nodes; needs root, cgroup v1 and micromamba
 	@tools/setup.sh kubernetes
-	cd deploy/test && $(GOTEST) -count=1 -timeout 30m -v ./kubernetes
+	cd deploy/test/kubernetes && $(GOTEST) -timeout 30m
 
 # make test runs the seeds 1 to 10.
 simulate: ## run three whole nodes in simulated time, with SEEDS (default 20) seeds from SEED (default 11)
@@ -191,7 +192,7 @@ deploy-test:
 e2e:
 	$(GOTEST) -count=1 -timeout 60m -parallel $(if $(EDGE_FULL),$(SLOW),$(WAITING)) ./e2e
 
-e2e-full: test-kubernetes
+e2e-full:
 	@test -z "$(EDGE_FULL_LIST)" -o -s "$(EDGE_FULL_LIST)" || { echo "EDGE_FULL_LIST names no tests: run make test with it first"; exit 1; }
 	$(GOTEST) -count=1 -timeout 60m -parallel $(SLOW) -skip '$(INSTALLS)' \
 		$(if $(EDGE_FULL_LIST),-run "^($$(sort -u "$(EDGE_FULL_LIST)" | paste -sd '|'))$$") ./e2e

@@ -46,7 +46,7 @@ func newOperator(t *testing.T, namespace string) *operator {
 		if t.Failed() {
 			out, _ := shell(strings.ReplaceAll(`set +e; kubectl -n @ get pods -o wide; kubectl -n @ events | tail -n 40
 for pod in $(kubectl -n @ get pods -o name); do echo "== $pod"; kubectl -n @ logs "$pod" | grep '"level"' | tail -n 25; done`, "@", namespace))
-			t.Log(out)
+			fmt.Println(out) // not t.Log: the output should end with the failure
 		}
 	})
 	return o

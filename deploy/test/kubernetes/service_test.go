@@ -3,6 +3,7 @@ package kubernetes
 import (
 	"fmt"
 	"io"
+	"net/http"
 	"strings"
 	"sync"
 	"testing"
@@ -77,6 +78,26 @@ func awaitMembers(t *testing.T, o *operator, script string) {
 	}))
 }
 
+// awaitOwners waits until a pod shares its cache with all others. It lists a member before it is connected to it.
+func awaitOwners(t *testing.T, address, token string) {
+	t.Helper()
+	request, err := http.NewRequest(http.MethodGet, "http://"+address+":8081/metrics", nil)
+	check(t, err)
+	request.Header.Set("Authorization", "Bearer "+token)
+	check(t, retry(patience, func() error {
+		response, err := client.Do(request)
+		if err != nil {
+			return err
+		}
+		defer response.Body.Close()
+		metrics, err := io.ReadAll(response.Body)
+		if err == nil && !strings.Contains(string(metrics), "\nedge_peer_owners 3\n") {
+			err = fmt.Errorf("want edge_peer_owners 3 in the metrics of %s (%s)", address, response.Status)
+		}
+		return err
+	}))
+}
+
 // testService covers routine operation of deploy/kubernetes/service. Draining a machine affects all
 // namespaces, so it calls awaitOthers before the drain.
 func testService(t *testing.T, awaitOthers func()) {
@@ -114,7 +135,7 @@ func testService(t *testing.T, awaitOthers func()) {
 	step(t, "Prometheus", func(t *testing.T) { testPrometheus(t, o, readToken) })
 	step(t, "rolling update and node drain", func(t *testing.T) {
 		underLoad(t, 1000, lb.next, func() {
-			rollingUpdate(t, o, lb)
+			rollingUpdate(t, o, lb, readToken)
 			awaitOthers()
 			drained := o.kubectl(t, "get pod edge-1 -o jsonpath={.metadata.uid}")
 			o.run(t, strings.ReplaceAll(o.take(t, "kubernetes.md", "kubectl drain"), "NODE", nodes[1].name()), "pod/edge-1 evicted")
@@ -128,10 +149,11 @@ func testService(t *testing.T, awaitOthers func()) {
 }
 
 // rollingUpdate applies a changed edge.yaml, and checks that the pods keep their disk caches.
-func rollingUpdate(t *testing.T, o *operator, lb *balancer) {
+func rollingUpdate(t *testing.T, o *operator, lb *balancer, readToken string) {
 	requestObjects := func(shift int) int {
 		for i := range nodes { // a pod that does not know an owner yet would fetch from the origin
 			awaitMembers(t, o, fmt.Sprintf("kubectl -n %s exec edge-%d -- /edge nodes", o.namespace, i))
+			awaitOwners(t, o.kubectl(t, fmt.Sprintf("get pod edge-%d -o jsonpath={.status.podIP}", i)), readToken)
 		}
 		for i := range 50 {
 			path := fmt.Sprintf("/object/%d", i)
