@@ -161,10 +161,11 @@ func startBalancer(t *testing.T, o *operator) *balancer {
 	o.kubectl(t, `patch service edge --subresource status --type merge -p '{"status": {"loadBalancer": {"ingress": [`+strings.Join(ingress, ",")+`]}}}'`)
 	awaitEndpoints(t, b.addresses)
 	port := o.kubectl(t, "get service edge -o jsonpath={.spec.healthCheckNodePort}", `^\d+$`)
+	probe := &http.Client{Timeout: 3 * time.Second, Transport: client.Transport} // a round must end within drain_delay
 	every(t, time.Second, func() {
 		var healthy []string
 		for i, n := range nodes {
-			if response, err := client.Get("http://" + n.address() + ":" + port + "/healthz"); err == nil {
+			if response, err := probe.Get("http://" + n.address() + ":" + port + "/healthz"); err == nil {
 				if response.Body.Close(); response.StatusCode == http.StatusOK {
 					healthy = append(healthy, b.addresses[i])
 				}
