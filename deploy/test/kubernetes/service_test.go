@@ -78,7 +78,7 @@ func awaitMembers(t *testing.T, o *operator, script string) {
 	}))
 }
 
-// awaitOwners waits until a pod shares its cache with all others. It lists a member before it is connected to it.
+// awaitOwners waits until a pod shares its cache with all others. A pod lists members before it connects.
 func awaitOwners(t *testing.T, address, token string) {
 	t.Helper()
 	request, err := http.NewRequest(http.MethodGet, "http://"+address+":8081/metrics", nil)
