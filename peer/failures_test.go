@@ -277,7 +277,7 @@ func TestReplacedLargeFile(t *testing.T) {
 
 func TestThousandClientsCauseOneFetch(t *testing.T) {
 	if testing.Short() {
-		t.Skip("needs an idle machine")
+		t.Skip("starts ten nodes and 1,000 clients")
 	}
 	s := startSite(t, "", serveHello, slices.Repeat([]string{"fra"}, 10)...) // it would starve parallel tests
 	var clients sync.WaitGroup
