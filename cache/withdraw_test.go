@@ -43,6 +43,42 @@ func TestLaterFetchDecidesWhetherResponseIsWithdrawn(t *testing.T) {
 	}
 }
 
+// A later refusal keeps a 304's header out of the store, but not from the clients that waited for it.
+func TestRevalidationBesideARefusalServesItsOwnHeader(t *testing.T) {
+	for name, size := range map[string]int64{"whole": 100, "sliced": 3 << 20} {
+		withAndWithoutDisk(t, func(t *testing.T, disk bool) {
+			b, o := newRangeFixture(t, size, disk)
+			b.origin.handlers[""] = behindFirewall("403\n\n", func(r *http.Request) (*http.Response, error) {
+				time.Sleep(2 * time.Second)
+				return o.respond(r)
+			})
+			get := func() string {
+				w := b.do(t.Context(), b.request("GET", "/video", message.Field{"range", "bytes=0-9"}, message.Field{"user-agent", "Firefox"}))
+				return fmt.Sprintf("%d, %s, age %s", w.status, w.sentHeader.Get("Cache-Control"), w.sentHeader.Get("Age"))
+			}
+			get()
+			time.Sleep(90 * time.Second)
+			synctest.Wait()
+			o.cacheControl = "max-age=30"
+			var clients sync.WaitGroup
+			for range 2 {
+				clients.Go(func() {
+					if got, want := get(), "206, max-age=30, age 2"; got != want {
+						t.Errorf("%s: got %q, want %q", name, got, want)
+					}
+				})
+			}
+			time.Sleep(time.Second)
+			b.do(t.Context(), b.request("GET", "/video", ownFetch))
+			clients.Wait()
+			before := len(o.requestedRanges)
+			if get(); len(o.requestedRanges) != before+1 {
+				t.Errorf("%s: the origin got %q, want one more revalidation after the refusal", name, o.requestedRanges)
+			}
+		})
+	}
+}
+
 var crawler = []message.Field{{"user-agent", "ExampleBot"}, {"referer", "https://spam.test/"}, {"cookie", "bot=1"}, {"x-bot", "1"}}
 
 // behindFirewall returns an origin that answers crawlers, and requests without a User-Agent, with refusal.
