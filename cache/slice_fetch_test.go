@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"edgecdn/cache/policy"
@@ -159,6 +160,27 @@ func TestMaxBytesLimitsChunkedBody(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestStoredBodyAboveMaxBytesIsNotFetchedAgain(t *testing.T) {
+	for _, size := range []int64{1000, 1001, 3 << 20, sliceThreshold + 1} {
+		for _, method := range []string{"GET", "HEAD"} {
+			synctest.Test(t, func(t *testing.T) {
+				b := newFixture(t, route.Host{Policy: route.Policy{Cache: route.Cache{MaxBytes: 1000}}}, true)
+				o := &rangeOrigin{size: size, etag: `"v1"`}
+				b.origin.handlers[""] = o.respond
+				b.do(t.Context(), b.request("GET", "/video"))
+				time.Sleep(61 * time.Second)
+				synctest.Wait()
+				before := o.bytesServed
+				b.do(t.Context(), b.request(method, "/video"))
+				b.wantRange(o, size-10, 10)
+				if again := o.bytesServed - before; again != 0 {
+					t.Errorf("%s of %d unchanged bytes: the origin sent %d again, want 0", method, size, again)
+				}
+			})
+		}
+	}
 }
 
 // The variant limit holds under concurrent fetches.

@@ -22,7 +22,7 @@ import (
 
 const (
 	simSmallMax       = 1 << 20 // larger bodies are not kept in memory
-	simWholeMax       = 3 << 20 // cache.max_bytes: larger bodies are sliced
+	simWholeMax       = 3 << 20 // cache.max_bytes
 	simOtherFileBytes = 2 << 20
 	simLatency        = 30 * time.Millisecond // of a healthy endpoint
 )
@@ -272,6 +272,7 @@ func (e *simEndpoint) render(p *simPage, r *http.Request, h http.Header) (status
 		return http.StatusNotFound, nil
 	}
 	h.Set("ETag", fetch.variant.etag(version, recipient))
+	s.judgeRenewal(fetch, h.Get("ETag"))
 	return 0, simBody(h.Get("ETag"), p.size)
 }
 

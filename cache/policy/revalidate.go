@@ -87,19 +87,17 @@ func keptOn304(p *Response, name string) bool {
 
 // Updated returns p updated by a 304 or by the response to a HEAD (RFC 9111 3.2, 4.3.4, 4.3.5), or nil
 // if the result may not be stored. marker is the Vary marker that p is stored under, if any. If the
-// result's MayBePersonal reports true, only r may use it.
-func (p *Response) Updated(r *message.Request, update Received, marker *Response, length int64) *Response {
+// result's MayBePersonal reports true, only r may use it. The size of a body is checked only when it is stored.
+func (p *Response) Updated(r *message.Request, update Received, marker *Response) *Response {
 	rt := r.Route
 	// The age comes from the update, not from the stored response (RFC 9111 4.2.3).
 	update.Code, update.Fields = p.status, mergeHeaders(p, update.Fields)
 	update.readDirectives(rt)
-	if p.isManifest {
-		if length = -1; VersionOf(update.Fields) != p.Version() {
-			return nil // a weak ETag matched, but the slices may belong to another version
-		}
+	if p.isManifest && VersionOf(update.Fields) != p.Version() {
+		return nil // a weak ETag matched, but the slices may belong to another version
 	}
 	names, _ := VaryNames(update.Fields)
-	if ok, why := Storable(r, &update, length); !ok && why != DetailCookie || len(names) > 0 && !marker.Covers(names) {
+	if ok, why := Storable(r, &update, -1); !ok && why != DetailCookie || len(names) > 0 && !marker.Covers(names) {
 		return nil
 	}
 	if groups, withinLimits := Groups(update.Fields, rt.Groups); !withinLimits || !keepsGroups(p, groups, rt.Groups) {

@@ -94,15 +94,15 @@ func TestUpdateRenewsOnlyWhatMayBeStored(t *testing.T) {
 		"vary: cookie":                                       "", "cc: private": "", "set-cookie: a": "", "cache-tag: b": "",
 	} {
 		var got []message.Field
-		if p := stored(old).Updated(r, *received(plain, 304, update), marker, 1); p != nil {
+		if p := stored(old).Updated(r, *received(plain, 304, update), marker); p != nil {
 			got = p.Fields()
 		}
 		checkHeader(t, got, want, update)
 	}
-	check(t, stored(old).Updated(r, *received(plain, 304, "vary: accept"), nil, 1), nil, "a new Vary without a marker")
+	check(t, stored(old).Updated(r, *received(plain, 304, "vary: accept"), nil), nil, "a new Vary without a marker")
 	member := received(plain, 304, "cc: max-age=0")
 	member.Anonymous = false
-	if p := stored(old).Updated(r, *member, nil, 1); p == nil || !p.MayBePersonal() {
+	if p := stored(old).Updated(r, *member, nil); p == nil || !p.MayBePersonal() {
 		t.Errorf("an update for a request with cookies gives %v, want a personal response", p)
 	}
 }
@@ -110,10 +110,10 @@ func TestUpdateRenewsOnlyWhatMayBeStored(t *testing.T) {
 func TestUpdateKeepsSlicesOfTheSameVersion(t *testing.T) {
 	rt := &route.Route{MaxBytes: 10}
 	old := received(rt, 200, `date: @0|etag: W/"a"|last-modified: @-9`).Manifest(rt, 100)
-	if p := old.Updated(request(rt, ""), *received(rt, 304, "date: @1"), nil, 100); p == nil || !p.Sliced() || p.Size() != 100 || p.Salt() != old.Salt() {
+	if p := old.Updated(request(rt, ""), *received(rt, 304, "date: @1"), nil); p == nil || !p.Sliced() || p.Size() != 100 || p.Salt() != old.Salt() {
 		t.Errorf("got %+v, want the same slices", p)
 	}
-	check(t, old.Updated(request(rt, ""), *received(rt, 304, "last-modified: @-8"), nil, 100), nil, "update of another version")
+	check(t, old.Updated(request(rt, ""), *received(rt, 304, "last-modified: @-8"), nil), nil, "update of another version")
 	check(t, old.IsResponse(), true, "a manifest is a response")
 	check(t, old.PartHeader().IsResponse(), false, "a slice is a response")
 }
