@@ -7,6 +7,7 @@ import (
 	"crypto/elliptic"
 	"crypto/rand"
 	"crypto/sha256"
+	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
 	"fmt"
@@ -15,12 +16,15 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	network "edgecdn/e2e/relay"
 )
@@ -298,9 +302,25 @@ func TestCertsRenewAndRevoke(t *testing.T) {
 	a.awaitOutput(t, "replacing the ACME account")
 }
 
-// The test writes the records itself, which also pins record format 1.
+// The limit is relative, because CPU time differs between machines, and on a shared one from minute to minute.
 func TestCertsTenThousandStoredNames(t *testing.T) {
 	full(t)
+	if start, parsing := startWithTenThousandNames(t); start > 3*parsing {
+		t.Errorf("the start took %v of CPU, want at most 3 times the %v for parsing its files", start, parsing)
+	}
+}
+
+// This test has an absolute limit, so it needs an idle machine that is not slow.
+func TestSoakCertsTenThousandStoredNames(t *testing.T) {
+	soakDuration(t)
+	if start, _ := startWithTenThousandNames(t); start >= 3*time.Second {
+		t.Errorf("the start took %v of CPU, want under 3 s", start)
+	}
+}
+
+// startWithTenThousandNames returns the CPU time of a node's start, and that of only parsing its certificates.
+// It writes the records itself, which also pins record format 1.
+func startWithTenThousandNames(t *testing.T) (start, parsing time.Duration) {
 	f := newCertFleet(t, 1, longLifetime)
 	n, ca := f.nodes[0], strings.NewReplacer("https://", "", ":", "-", "/", "-").Replace(f.ca.directoryURL)
 	dir := filepath.Join(n.dataDir, "certs", ca)
@@ -320,7 +340,24 @@ func TestCertsTenThousandStoredNames(t *testing.T) {
 	n.start(t)
 	f.wantEqual("the last name is served", n.servedSerial(names[len(names)-1]) != "", true)
 	n.kill()
-	used := n.cmd.ProcessState.UserTime() + n.cmd.ProcessState.SystemTime()
-	t.Logf("the start took %v of CPU", used)
-	f.wantEqual("under 3 s of CPU", used < 3*time.Second, true)
+	start = n.cmd.ProcessState.UserTime() + n.cmd.ProcessState.SystemTime()
+	parsing = threadTime(t, func() {
+		for _, name := range names {
+			record := must(os.ReadFile(filepath.Join(dir, name+".pem")))
+			must(tls.X509KeyPair(record, record))
+		}
+	})
+	t.Logf("CPU time: %v for the start, %v for parsing", start, parsing)
+	return start, parsing
+}
+
+// threadTime returns the CPU time of work, without that of parallel tests.
+func threadTime(t *testing.T, work func()) time.Duration {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	var before, after unix.Timespec
+	noError(t, unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &before))
+	work()
+	noError(t, unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &after))
+	return time.Duration(after.Nano() - before.Nano())
 }
