@@ -28,6 +28,33 @@ func useNumberedOrigin(b *fixture, fields string) {
 	}
 }
 
+func TestRevalidationIsNotSharedAfterPurgeOfItsTag(t *testing.T) {
+	for name, size := range map[string]int64{"whole": 100, "sliced": 3 << 20} {
+		for _, soft := range []bool{false, true} {
+			synctest.Test(t, func(t *testing.T) {
+				b, o := newRangeFixture(t, size, false)
+				b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) {
+					resp, err := o.respond(r)
+					resp.Header.Set("Cache-Tag", "g")
+					time.Sleep(time.Second)
+					return resp, err
+				}
+				b.getRange("bytes=0-9")
+				time.Sleep(90 * time.Second)
+				var earlier sync.WaitGroup
+				b.startGet(&earlier, new(recorder), "/video", message.Field{"range", "bytes=0-9"})
+				synctest.Wait()
+				o.etag = `"v2"`
+				b.purge(purged.Purge{Kind: purged.Group, Host: "a.test", Name: "g", Soft: soft})
+				if got := b.getRange("bytes=0-9").sentHeader.Get("ETag"); got != `"v2"` {
+					t.Errorf("%s, soft %v: got %s after the purge, want v2", name, soft, got)
+				}
+				earlier.Wait()
+			})
+		}
+	}
+}
+
 // Requests after any kind of purge do not join an earlier fetch. Earlier requests get its response.
 func TestFillIsNotJoinedAfterPurge(t *testing.T) {
 	for _, p := range []purged.Purge{

@@ -1,11 +1,14 @@
 package peer
 
 import (
+	"bytes"
 	"context"
 	"io"
 	"net/http"
+	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"edgecdn/cache"
 	"edgecdn/message"
@@ -55,6 +58,59 @@ func testWithdrawal(t *testing.T, refusal int) {
 	status.Store(http.StatusInternalServerError)
 	for _, n := range s.nodes {
 		n.expectBody("Internal Server Error")
+	}
+}
+
+// Only the owner knows that its slow revalidation began before a refusal, so the requester would store the result.
+func TestRevalidationBeforeARefusalIsNotShared(t *testing.T) {
+	for _, c := range []struct {
+		name, vary, nextETag, refusal string
+		size                          int
+	}{
+		{"whole", "", `"1"`, "no-store", 10},
+		{"sliced", "", `"1"`, "no-store", 2 << 20},
+		{"variant", "Accept-Language", `"1"`, "no-store", 10},
+		{"changed", "", `"2"`, "no-store", 10},
+		{"stored refusal", "", `"1"`, "max-age=600", 10},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			var requests atomic.Int64
+			held, release := context.WithCancel(t.Context())
+			s, requester, owner := startOwnerAndRequester(t, "cache: {stale_if_error: 1h}", func(w http.ResponseWriter, r *http.Request) {
+				w.Header().Set("Vary", c.vary)
+				switch requests.Add(1) {
+				case 1:
+					w.Header().Set("ETag", `"1"`)
+				case 2:
+					w.Header().Set("ETag", c.nextETag)
+					<-held.Done()
+				default:
+					w.Header().Set("Cache-Control", c.refusal)
+					w.WriteHeader(http.StatusNotFound)
+					return
+				}
+				http.ServeContent(w, r, "a.bin", time.Time{}, bytes.NewReader(make([]byte, c.size)))
+			})
+			get := func(n *testNode) string { return n.get(path, "Range: bytes=0-0") }
+			for _, n := range []*testNode{owner, requester} {
+				get(n)
+				n.awaitCopy(true)
+			}
+			s.purge(true)
+			var clients sync.WaitGroup
+			clients.Go(func() { get(owner) })
+			eventually(t, "the owner revalidates", func() bool { return requests.Load() == 2 })
+			joined := owner.cache.Stats().Collapsed.Load()
+			clients.Go(func() { get(requester) })
+			eventually(t, "the requester waits", func() bool { return owner.cache.Stats().Collapsed.Load() > joined })
+			owner.get(path, "Accept: text/event-stream") // it joins no fetch, and other nodes are not told
+			eventually(t, "the refusal is recorded", func() bool { return owner.cache.Stats().Fills.Load() == 1 })
+			release()
+			clients.Wait()
+			if got := get(requester); got != "404 " {
+				t.Errorf("got %q after the refusal, want 404", got)
+			}
+		})
 	}
 }
 
