@@ -210,8 +210,8 @@ type Cache struct {
 	// sets this directive itself (RFC 5861). It extends only a TTL above zero, and not `s-maxage`: with that,
 	// the origin must send `stale-if-error` too. Default: 0s.
 	StaleIfError *time.Duration `yaml:"stale_if_error"`
-	// Larger response bodies are cached only if the origin sends `Accept-Ranges: bytes` and a strong ETag or
-	// Last-Modified: whole up to 32 MiB, and in slices above that. Lowering it removes no cached body. Default: 1GiB.
+	// Largest response body to cache, unless the origin supports ranges and sends a length and a strong ETag or
+	// Last-Modified. Lowering the limit removes no cached body. Default: 1GiB.
 	MaxBytes unit.Bytes `yaml:"max_bytes"`
 	// Honours Cache-Control directives in requests, such as `no-cache`. Any client can then force a
 	// request to the origin.
