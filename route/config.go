@@ -210,8 +210,8 @@ type Cache struct {
 	// sets this directive itself (RFC 5861). It extends only a TTL above zero, and not `s-maxage`: with that,
 	// the origin must send `stale-if-error` too. Default: 0s.
 	StaleIfError *time.Duration `yaml:"stale_if_error"`
-	// Largest response body to cache, unless the origin supports ranges and sends a length and a strong ETag or
-	// Last-Modified. Lowering the limit removes no cached body. Default: 1GiB.
+	// Largest response body to cache, unless the origin supports ranges (`Accept-Ranges: bytes`) and sends a
+	// length and a strong ETag or Last-Modified. Lowering the limit removes no cached body. Default: 1GiB.
 	MaxBytes unit.Bytes `yaml:"max_bytes"`
 	// Honours Cache-Control directives in requests, such as `no-cache`. Any client can then force a
 	// request to the origin.
