@@ -61,6 +61,10 @@ func TestPurgesDuringUpgrade(t *testing.T) {
 		n.start(t)
 		t.Cleanup(n.killAll)
 	}
+	// A new node empties its cache instead of replaying the purges from before it joined.
+	awaitCluster(t, nodes)
+	const emptied = "edge_purge_adopted_total"
+	atJoin := map[string]float64{"n2 " + emptied: metric(t, nodes[2].node, emptied)} // the others restart, and count from 0
 	var ids []string
 	purgeOnEach := func() {
 		for _, n := range nodes {
@@ -86,9 +90,9 @@ func TestPurgesDuringUpgrade(t *testing.T) {
 				return n.callAPI(t, "GET", "/v1/purges/"+id, "", &r) == 200 && r.Converged
 			})
 		}
-		for _, series := range []string{"edge_purge_adopted_total", "edge_purge_log_lost_total", "edge_purge_spread_damaged_total"} {
-			if v := metric(t, n.node, series); v != 0 {
-				t.Errorf("%s: %s is %v", n.name, series, v)
+		for _, series := range []string{emptied, "edge_purge_log_lost_total", "edge_purge_spread_damaged_total"} {
+			if got, want := metric(t, n.node, series), atJoin[n.name+" "+series]; got != want {
+				t.Errorf("%s: %s is %v, want %v", n.name, series, got, want)
 			}
 		}
 	}
