@@ -43,6 +43,60 @@ func TestLaterFetchDecidesWhetherResponseIsWithdrawn(t *testing.T) {
 	}
 }
 
+func TestVariantFetchedDuringAWithdrawalKeepsOnlyItsTTL(t *testing.T) {
+	const header = "\nETag: \"1\"\nCache-Control: max-age=60, stale-if-error=600\nX-Delay: 4s\nVary: Accept-Encoding\n\n"
+	for _, slow := range []string{"304" + header, "200" + header + "edited"} {
+		withFixture(t, func(t *testing.T, b *fixture) {
+			b.setOrigin(scriptedResponse([]byte("200" + header + "post")))
+			b.getFile()
+			time.Sleep(61 * time.Second)
+			b.setOrigin(scriptedResponse([]byte(slow)))
+			var clients sync.WaitGroup
+			b.startGet(&clients, new(recorder), "/file")
+			time.Sleep(time.Second)
+			b.setOrigin(scriptedResponse([]byte("404\nCache-Control: no-store\n\n")))
+			b.do(t.Context(), b.request("GET", "/file", message.Field{"accept-encoding", "gzip"}))
+			clients.Wait()
+			synctest.Wait()
+			b.setOrigin(scriptedResponse([]byte("503\n\n")))
+			within := b.getFile().status
+			time.Sleep(57 * time.Second)
+			if after := b.getFile().status; within != 200 || after != 503 {
+				t.Errorf("slow %.3s: status %d within the TTL and %d after it, want 200 and 503", slow, within, after)
+			}
+		})
+	}
+}
+
+// Otherwise a client that always gets 404 could keep a page from ever being renewed.
+func TestRefusalsDoNotKeepAResponseFromBeingRenewed(t *testing.T) {
+	for _, directive := range []string{"must-revalidate", "stale-if-error=600", "stale-if-error=600\nVary: Accept-Encoding"} {
+		withFixture(t, func(t *testing.T, b *fixture) {
+			header := "\nETag: \"1\"\nCache-Control: max-age=60, " + directive
+			visit := func() int {
+				return b.do(t.Context(), b.request("GET", "/a", message.Field{"user-agent", "Firefox"})).status
+			}
+			crawl := func() { b.do(t.Context(), b.request("GET", "/a", ownFetch)) }
+			b.setOrigin(scriptedResponse([]byte("200" + header + "\n\npost")))
+			visit()
+			time.Sleep(61 * time.Second)
+			b.setOrigin(behindFirewall("404\n\n", scriptedResponse([]byte("304"+header+"\nX-Delay: 20s\n\n"))))
+			crawl()
+			go visit()
+			time.Sleep(time.Second)
+			crawl()
+			time.Sleep(58 * time.Second)
+			synctest.Wait()
+			b.setOrigin(scriptedResponse([]byte("404\n\n")))
+			within := visit()
+			time.Sleep(2 * time.Second)
+			if after := visit(); within != 200 || after != 404 {
+				t.Errorf("%s: status %d at 59 s after the revalidation began and %d at 61 s, want 200 and 404", directive, within, after)
+			}
+		})
+	}
+}
+
 // A later refusal keeps a 304's header out of the store, but not from the clients that waited for it.
 func TestRevalidationBesideARefusalServesItsOwnHeader(t *testing.T) {
 	for name, size := range map[string]int64{"whole": 100, "sliced": 3 << 20} {

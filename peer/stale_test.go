@@ -35,11 +35,14 @@ func (n *testNode) awaitCopy(want bool) {
 
 func TestRefusalWithdrawsStaleCopiesInPoPAndShield(t *testing.T) {
 	for _, refusal := range []int{http.StatusNotFound, http.StatusForbidden} {
-		t.Run(http.StatusText(refusal), func(t *testing.T) { testWithdrawal(t, refusal) })
+		// The second keeps the request from going through another node.
+		for _, header := range []string{"Accept: */*", "Accept: text/event-stream"} {
+			t.Run(http.StatusText(refusal)+", "+header, func(t *testing.T) { testWithdrawal(t, refusal, header) })
+		}
 	}
 }
 
-func testWithdrawal(t *testing.T, refusal int) {
+func testWithdrawal(t *testing.T, refusal int, header string) {
 	var status atomic.Int64
 	s := newSite(t, "cache: {stale_if_error: 1h}", postOrStatus(&status), "fra", "fra", "fra", "shield")
 	for _, n := range s.nodes {
@@ -48,7 +51,7 @@ func testWithdrawal(t *testing.T, refusal int) {
 	}
 	s.purge(true)
 	status.Store(int64(refusal))
-	s.nodes[0].expectBody(http.StatusText(refusal))
+	s.nodes[0].expectBody(http.StatusText(refusal), header)
 	for _, n := range s.nodes {
 		eventually(t, n.name+" has withdrawn its copy, and kept the body", func() bool {
 			stored := n.cache.Explain(n.request("GET", path, nil)).Copy
@@ -61,7 +64,27 @@ func testWithdrawal(t *testing.T, refusal int) {
 	}
 }
 
-// Only the owner knows that its slow revalidation began before a refusal, so the requester would store the result.
+func TestExpiredTokenLeavesOwnersCopyShared(t *testing.T) {
+	var status atomic.Int64
+	s, requester, owner := startOwnerAndRequester(t, "", func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Cache-Control", "public, max-age=600")
+		w.Header().Set("ETag", `"1"`)
+		postOrStatus(&status)(w, r)
+	})
+	requester.expectBody("post")
+	requester.awaitCopy(true)
+	owner.awaitCopy(true)
+	s.purge(true)
+	owner.expectBody("post")
+	owner.awaitCopy(true)
+	status.Store(http.StatusUnauthorized)
+	requester.expectBody("Unauthorized", "Authorization: Bearer expired")
+	eventually(t, "the requester has withdrawn its stale copy", func() bool { return requester.cache.Stats().Withdrawn.Load() == 1 })
+	status.Store(http.StatusInternalServerError)
+	requester.expectBody("post")
+}
+
+// A requester without a copy has nothing to withdraw, so it would store the result of the owner's slow revalidation.
 func TestRevalidationBeforeARefusalIsNotShared(t *testing.T) {
 	for _, c := range []struct {
 		name, vary, nextETag, refusal string
@@ -92,10 +115,8 @@ func TestRevalidationBeforeARefusalIsNotShared(t *testing.T) {
 				http.ServeContent(w, r, "a.bin", time.Time{}, bytes.NewReader(make([]byte, c.size)))
 			})
 			get := func(n *testNode) string { return n.get(path, "Range: bytes=0-0") }
-			for _, n := range []*testNode{owner, requester} {
-				get(n)
-				n.awaitCopy(true)
-			}
+			get(owner)
+			owner.awaitCopy(true)
 			s.purge(true)
 			var clients sync.WaitGroup
 			clients.Go(func() { get(owner) })
@@ -103,7 +124,7 @@ func TestRevalidationBeforeARefusalIsNotShared(t *testing.T) {
 			joined := owner.cache.Stats().Collapsed.Load()
 			clients.Go(func() { get(requester) })
 			eventually(t, "the requester waits", func() bool { return owner.cache.Stats().Collapsed.Load() > joined })
-			owner.get(path, "Accept: text/event-stream") // it joins no fetch, and other nodes are not told
+			owner.get(path, "Accept: text/event-stream") // it joins no fetch
 			eventually(t, "the refusal is recorded", func() bool { return owner.cache.Stats().Fills.Load() == 1 })
 			release()
 			clients.Wait()
