@@ -3,6 +3,7 @@ package cache
 import (
 	"bytes"
 	"fmt"
+	"io"
 	"net/http"
 	"strings"
 	"sync"
@@ -131,6 +132,45 @@ func TestRevalidationBesideARefusalServesItsOwnHeader(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestRefusalBesideAChangedSlicedBodyCostsOneFetch(t *testing.T) {
+	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
+		b, o := newRangeFixture(t, 3<<20, disk)
+		b.getRange("bytes=0-9")
+		time.Sleep(90 * time.Second)
+		o.etag, o.seed, o.requestedRanges = `"v2"`, 1, nil
+		b.setOrigin(behindFirewall("404\n\n", func(r *http.Request) (*http.Response, error) {
+			time.Sleep(2 * time.Second)
+			resp, err := o.respond(r)
+			resp.Body = delayedBody{resp.Body}
+			return resp, err
+		}))
+		var clients sync.WaitGroup
+		var responses [5]recorder
+		for i := range responses {
+			b.startGet(&clients, &responses[i], "/video", message.Field{"range", "bytes=0-9"}, message.Field{"user-agent", "Firefox"})
+		}
+		time.Sleep(time.Second)
+		b.do(t.Context(), b.request("GET", "/video", ownFetch))
+		clients.Wait()
+		for i := range responses {
+			if got, want := responses[i].body.String(), string(o.bytes(0, 10)); got != want {
+				t.Errorf("got %q, want the new version %q", got, want)
+			}
+		}
+		if len(o.requestedRanges) != 2 {
+			t.Errorf("the origin got %q, want one request before the refusal and one after it", o.requestedRanges)
+		}
+	})
+}
+
+// delayedBody takes a millisecond for each read.
+type delayedBody struct{ io.ReadCloser }
+
+func (b delayedBody) Read(p []byte) (int, error) {
+	time.Sleep(time.Millisecond)
+	return b.ReadCloser.Read(p)
 }
 
 var crawler = []message.Field{{"user-agent", "ExampleBot"}, {"referer", "https://spam.test/"}, {"cookie", "bot=1"}, {"x-bot", "1"}}
