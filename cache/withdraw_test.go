@@ -143,7 +143,7 @@ func TestRefusalBesideAChangedSlicedBodyCostsOneFetch(t *testing.T) {
 		b.setOrigin(behindFirewall("404\n\n", func(r *http.Request) (*http.Response, error) {
 			time.Sleep(2 * time.Second)
 			resp, err := o.respond(r)
-			resp.Body = delayedBody{resp.Body}
+			resp.Body = io.NopCloser(&slowBody{rest: resp.Body, pause: time.Millisecond})
 			return resp, err
 		}))
 		var clients sync.WaitGroup
@@ -163,14 +163,6 @@ func TestRefusalBesideAChangedSlicedBodyCostsOneFetch(t *testing.T) {
 			t.Errorf("the origin got %q, want one request before the refusal and one after it", o.requestedRanges)
 		}
 	})
-}
-
-// delayedBody takes a millisecond for each read.
-type delayedBody struct{ io.ReadCloser }
-
-func (b delayedBody) Read(p []byte) (int, error) {
-	time.Sleep(time.Millisecond)
-	return b.ReadCloser.Read(p)
 }
 
 var crawler = []message.Field{{"user-agent", "ExampleBot"}, {"referer", "https://spam.test/"}, {"cookie", "bot=1"}, {"x-bot", "1"}}
