@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -167,5 +168,36 @@ func TestInitFilesCanBeMoved(t *testing.T) {
 	}
 	if scopes := cfg.Admin.Tokens[0].Scopes; !slices.Contains(scopes, string(admin.ScopePreload)) {
 		t.Errorf("the token cannot preload: %v", scopes)
+	}
+}
+
+// recommendedCheckHost enables the health check that c's file recommends, and returns its Host.
+func recommendedCheckHost(t *testing.T, c *initCmd) string {
+	t.Helper()
+	files, _, err := c.generateFiles()
+	if err != nil {
+		t.Fatal(err)
+	}
+	advice := regexp.MustCompile(`health: \{.*`).FindString(files[0].text)
+	text := strings.Replace(files[0].text, "web: {", "web: {"+advice+", ", 1)
+	cfg, err := config.Parse("edge.yaml", []byte(text), func(string) (string, bool) { return "", false })
+	if err != nil {
+		t.Fatal(err)
+	}
+	return cfg.Origins["web"].Pool.Health.Host
+}
+
+// With another Host than that of visitors, the check could pass on the origin's default site.
+func TestInitRecommendsACheckOfTheSite(t *testing.T) {
+	for hosts, want := range map[string]string{
+		"shop.test blog.test":   "shop.test",
+		"*.shop.test shop.test": "shop.test",
+		"[2001:db8::1]":         "[2001:db8::1]",
+		"":                      "www.example.com",
+	} {
+		c := &initCmd{Shape: "single", Origin: "http://127.0.0.1:9000", Host: strings.Fields(hosts)}
+		if got := recommendedCheckHost(t, c); got != want {
+			t.Errorf("hosts %q: the check asks for %q, want %q", hosts, got, want)
+		}
 	}
 }
