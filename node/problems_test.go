@@ -154,3 +154,12 @@ func TestClockProblems(t *testing.T) {
 	wantProblems(t, withSkews(time.Hour, 0))
 	wantProblems(t, withSkews(-time.Hour, -time.Hour, 0), "warning | the clock differs from other nodes | by 1h0m0s from node b; check NTP")
 }
+
+func TestGoneProblems(t *testing.T) {
+	wantProblems(t, goneProblems([]cluster.Member{
+		{Name: "working", StreamUp: true},
+		{Name: "lost", DeclaredGone: true},
+		{Name: "repaired", DeclaredGone: true, StreamUp: true},
+	}), "degraded | node repaired is running, but was declared gone | "+
+		"it gets no publishes or certificates: stop it, or run edge nodes in repaired")
+}
