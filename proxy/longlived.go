@@ -72,7 +72,10 @@ func (x *Responder) CopyStream(resp *Response) {
 // copyUnbuffered flushes the header, then sends each part of the body as it arrives.
 func (x *Responder) copyUnbuffered(resp *http.Response) {
 	x.Flush()
-	if relay.Copy(flushWriter{x}, resp.Body) != nil {
+	if err := relay.Copy(flushWriter{x}, resp.Body); err != nil {
+		if ErrorType(err) != "" { // the origin has failed, not the client
+			x.AbortIncomplete()
+		}
 		panic(http.ErrAbortHandler)
 	}
 	x.WriteTrailers(message.Trailers(resp))

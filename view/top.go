@@ -84,7 +84,8 @@ func (t *topLists) init() {
 func (t *topLists) add(r *Request, weight float64) {
 	path, query, _ := strings.Cut(r.Target, "?")
 	path = cmp.Or(path, "(malformed)")
-	if r.failed() && r.Kind != Hit { // failures are rare and important, so all are counted
+	// Failures are rare and important, so all are counted. A hit can fail at a slice that is not stored.
+	if r.failed() && (r.Kind != Hit || r.Fetch.BodyError != "") {
 		t.diagnose(t.count(byErrors, r, path, 1), r, 1)
 	}
 	if weight == 0 {

@@ -4,6 +4,7 @@ package gate
 // escaped, so that a request cannot forge a line.
 
 import (
+	"cmp"
 	"net/netip"
 	"strconv"
 	"time"
@@ -125,7 +126,7 @@ func appendFetch(b []byte, f trace.Fetch) []byte {
 	if f.Origin != "" {
 		b = appendMillis(b, "fetch_ms", f.Took)
 	}
-	b = appendString(b, "error", f.Error)
+	b = appendString(b, "error", cmp.Or(f.Error, f.BodyError))
 	b = appendString(b, "uncacheable", f.UncacheableReason)
 	return appendString(b, "shared_with", f.SharedWith)
 }
