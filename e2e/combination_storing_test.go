@@ -74,6 +74,10 @@ func probeDeclaredPersonalPages(d dice, s *comboSite) {
 		{"Set-Cookie", "session=$variant", "Cache-Control", "public, s-maxage=3600"},
 		{"X-Logged-In", "1", "Cache-Control", "public, max-age=3600"},
 		{"Vary", "*"},
+		{"Cache-Control", "max-age=3600; private"},
+		{"CDN-Cache-Control", "No-Store"},
+		{"Surrogate-Control", "max-age=3600; no-store"},
+		{"Vary", "Accept-Encoding; *"},
 	} {
 		page := personalPage(fmt.Sprint("/marked/", i), header...)
 		a := memberA

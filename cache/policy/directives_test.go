@@ -9,8 +9,6 @@ import (
 	"edgecdn/message"
 )
 
-func noDirectives() directives { return parseDirectives(nil, "cache-control") }
-
 func TestParseDirectives(t *testing.T) {
 	with := func(change func(*directives)) directives {
 		c := noDirectives()
