@@ -85,3 +85,17 @@ func TestInterruptedSliceRunResumesAtOwner(t *testing.T) {
 	}
 	s.expectFetches(1)
 }
+
+func TestOwnerSendsOneContentRange(t *testing.T) {
+	body := randomString(2 << 20)
+	s, requester, owner := startOwnerAndRequester(t, "", func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Range", "bytes 0-2097151/2097152") // also with a 200
+		serveFile(`"1"`, body)(w, r)
+	})
+	target := owner.ownedTargets("/", 1)[0]
+	owner.get(target)
+	if got, want := requester.get(target, "Range: bytes=1500000-1500009"), "206 "+body[1500000:1500010]; got != want {
+		t.Errorf("got %.20q, want %q", got, want)
+	}
+	s.expectFetches(1)
+}

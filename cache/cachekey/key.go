@@ -196,3 +196,8 @@ func OmitsNeededInput(r *message.Request) bool {
 	}
 	return OriginHost(r) != r.Host || OnlyKeyCookies(r.Route) && hasUnkeyedCookies(r)
 }
+
+// MayOmitNeededInput reports whether OmitsNeededInput can be true for a request on the route.
+func MayOmitNeededInput(rt *route.Route) bool {
+	return rt.Key.Query.Allow != nil || OnlyKeyCookies(rt) || (rt.Key.Host != nil && !*rt.Key.Host)
+}
