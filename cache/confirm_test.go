@@ -1,0 +1,110 @@
+package cache
+
+import (
+	"fmt"
+	"net/http"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"edgecdn/message"
+)
+
+const pageWithStaleWindow = "200\nCache-Control: max-age=1, stale-if-error=3600\n"
+
+// visitPages requests /0, /1 and so on, a millisecond apart, and returns how many had status 200.
+func (b *fixture) visitPages(n int, fields ...message.Field) (served int) {
+	for i := range n {
+		if b.do(b.t.Context(), b.request("GET", fmt.Sprint("/", i), fields...)).status == http.StatusOK {
+			served++
+		}
+		time.Sleep(time.Millisecond)
+	}
+	return served
+}
+
+func (b *fixture) storeStalePages(n int) {
+	b.setOrigin(scriptedResponse([]byte(pageWithStaleWindow + "\npage")))
+	b.visitPages(n)
+	time.Sleep(2 * time.Second)
+}
+
+func (b *fixture) pagesInAnOutage(n int) int {
+	synctest.Wait()
+	b.setOrigin(scriptedResponse([]byte("502\n\n")))
+	return b.visitPages(n)
+}
+
+func TestRefusedCrawlerCausesFewRenders(t *testing.T) {
+	for response, want := range map[string]int32{
+		pageWithStaleWindow:                   3, // one for each pause
+		pageWithStaleWindow + "X-Delay: 2s\n": 3,
+		"500\nX-Delay: 2s\n":                  14, // one at a time
+	} {
+		withFixture(t, func(t *testing.T, b *fixture) {
+			b.storeStalePages(100)
+			var renders atomic.Int32
+			b.setOrigin(behindFirewall("403\n\n", func(r *http.Request) (*http.Response, error) {
+				renders.Add(1)
+				return scriptedResponse([]byte(response + "\n"))(r)
+			}))
+			for range 9 {
+				b.visitPages(100, crawler...)
+				time.Sleep(3 * time.Second)
+			}
+			if got := renders.Load(); got != want {
+				t.Errorf("%q: %d renders for 900 refusals in 28 s, want %d", response, got, want)
+			}
+			if got := b.pagesInAnOutage(100); got != 100 {
+				t.Errorf("%q: %d pages in the outage, want all 100", response, got)
+			}
+		})
+	}
+}
+
+func TestPagesThatTurnPrivateAreWithdrawn(t *testing.T) {
+	for first, want := range map[string]int{"403": 0, "500": 1} {
+		withFixture(t, func(t *testing.T, b *fixture) {
+			b.storeStalePages(20)
+			b.setOrigin(behindFirewall("403\n\n", scriptedResponse([]byte(pageWithStaleWindow+"\n"))))
+			b.visitPages(20, crawler...) // pauses only the crawler's confirmations
+			time.Sleep(time.Second)
+			var confirmations atomic.Int32
+			b.setOrigin(func(r *http.Request) (*http.Response, error) {
+				response := "403\nX-Delay: 1s\n\n"
+				if r.Header.Get("User-Agent") != confirmationAgent {
+					response = "403\n\n"
+				} else if confirmations.Add(1) == 1 {
+					response = first + "\nX-Delay: 1s\n\n"
+				}
+				return scriptedResponse([]byte(response))(r)
+			})
+			b.visitPages(20, firefox)
+			time.Sleep(3 * time.Second)
+			if got := b.pagesInAnOutage(20); got != want {
+				t.Errorf("first confirmation %s: %d private pages in the outage, want %d", first, got, want)
+			}
+		})
+	}
+}
+
+func TestWaitingConfirmationsAreLimited(t *testing.T) {
+	withFixture(t, func(t *testing.T, b *fixture) {
+		const pages = confirmationQueueMax + 10
+		b.storeStalePages(pages)
+		b.setOrigin(behindFirewall("403\n\n", scriptedResponse([]byte("504\nX-Delay: 90s\n\n"))))
+		b.visitPages(pages, crawler...)
+		for _, want := range []int64{confirmationQueueMax, 1, 0} {
+			if got := b.cache.stats.Fills.Load(); got != want {
+				t.Errorf("%d fills, want %d", got, want)
+			}
+			time.Sleep(confirmationWaitMax)
+		}
+		synctest.Wait()
+		skipped, queues := b.cache.stats.ConfirmationsSkipped.Load(), len(b.cache.confirmationQueues)
+		if skipped != pages-1 || queues != 0 {
+			t.Errorf("%d confirmations skipped and %d queues left, want %d and none", skipped, queues, pages-1)
+		}
+	})
+}
