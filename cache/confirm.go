@@ -29,10 +29,9 @@ const (
 	confirmationQueueMax = 1024
 	// confirmationAgent is the User-Agent of a confirmation. Firewalls refuse requests without one.
 	confirmationAgent = "edge-revalidation"
+	// confirmationClient is nobody's address (RFC 5737). Without one, some origins fail and others trust the request.
+	confirmationClient = "192.0.2.1:1"
 )
-
-// confirmationClient is nobody's address (RFC 5737). Without one, some origins fail and others trust the request.
-var confirmationClient = netip.MustParseAddrPort("192.0.2.1:1")
 
 // A confirmationQueue holds refusals of one kind. They take turns until a confirmation is refused.
 type confirmationQueue struct {
@@ -176,7 +175,7 @@ func (f *fill) confirmationRequest() *message.Request {
 		r.Fields = message.Set(r.Fields, "user-agent", confirmationAgent)
 	}
 	if !rt.KeyCountry { // otherwise the origin may choose the response by the address
-		r.Client = confirmationClient
+		r.Client = netip.MustParseAddrPort(confirmationClient)
 	}
 	r.Conn, r.PeerLevel, r.Background = 0, message.LevelClient, true
 	return r
