@@ -106,3 +106,21 @@ func TestDamageIsShownForAnHour(t *testing.T) {
 		}
 	}
 }
+
+func TestRefusalsFadeAndDamageDoesNot(t *testing.T) {
+	for metric, fades := range map[string]bool{
+		"edge_cache_fills_refused_total": true, "edge_access_log_dropped_total": true,
+		"edge_store_disk_emptied_total": false, "edge_purge_not_durable_total": false,
+	} {
+		var monitor limitMonitor
+		start := time.Now()
+		for _, second := range []int{0, 9, 10, 20} {
+			total := float64(1 + second/20) // it grows again at the last step
+			samples := func(emit emitter) { emit(admin.Sample{Name: metric, Value: total}) }
+			got := monitor.problems(samples, start.Add(time.Duration(second)*time.Second))
+			if want := fades && second == 10; len(got) != 1 || got[0].Fading != want {
+				t.Errorf("%s after %d s: got %+v, want one problem with Fading %v", metric, second, got, want)
+			}
+		}
+	}
+}

@@ -190,6 +190,27 @@ func TestShortOutagesAddUpAndEndSlowly(t *testing.T) {
 	})
 }
 
+func TestFadingTimeDoesNotCount(t *testing.T) {
+	fading := outage
+	fading.Fading = true
+	tell(t, func(s *story) {
+		for range 2 { // restarts of the origin
+			s.during(20*time.Second, outage)
+			s.during(50*time.Second, fading)
+			s.during(time.Minute)
+		}
+		s.during(time.Hour)
+		s.want()
+
+		for range 6 { // a broken site with a visitor every two minutes
+			s.during(10*time.Second, outage)
+			s.during(50*time.Second, fading)
+			s.during(time.Minute)
+		}
+		s.want("outage began")
+	})
+}
+
 func TestRareShortOutagesSendNothing(t *testing.T) {
 	tell(t, func(s *story) {
 		for range 20 {
