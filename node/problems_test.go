@@ -163,3 +163,14 @@ func TestGoneProblems(t *testing.T) {
 	}), "degraded | node repaired is running, but was declared gone | "+
 		"it gets no publishes or certificates: stop it, or run edge nodes in repaired")
 }
+
+func TestOnlyARecentCleanStopCountsAsAReboot(t *testing.T) {
+	got := rebootingSites([]cluster.Member{
+		{Site: "rebooting", Status: cluster.Left, StatusChangedAt: time.Now().Add(-4 * time.Minute)},
+		{Site: "retired", Status: cluster.Left, StatusChangedAt: time.Now().Add(-5 * time.Minute)},
+		{Site: "crashed", Status: cluster.Dead, StatusChangedAt: time.Now()},
+	})
+	if len(got) != 1 || !got["rebooting"] {
+		t.Errorf("got %v, want only rebooting", got)
+	}
+}
