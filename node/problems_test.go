@@ -174,3 +174,19 @@ func TestOnlyARecentCleanStopCountsAsAReboot(t *testing.T) {
 		t.Errorf("got %v, want only rebooting", got)
 	}
 }
+
+func TestLostCertificateProblems(t *testing.T) {
+	var m coverageMonitor
+	covering := func(names ...string) func(string) bool {
+		return func(name string) bool { return slices.Contains(names, name) }
+	}
+	hosts := []string{"WWW.a.test", "a.test", "plain.test"}
+	wantProblems(t, m.problems(hosts, covering("a.test", "www.a.test", "unused.test")))
+	for range 2 {
+		wantProblems(t, m.problems(hosts, covering("a.test")), "critical | no certificate covers www.a.test any more | "+
+			"HTTPS clients get an error: see edge certs; if this is intended, run edge restart")
+	}
+	wantProblems(t, m.problems(hosts, covering("a.test", "www.a.test")))
+	wantProblems(t, m.problems(hosts[1:], covering("a.test"))) // removed with its certificate
+	wantProblems(t, m.problems(hosts, covering("a.test")))     // added again for plain HTTP
+}

@@ -65,7 +65,7 @@ func (n *node) run(ctx context.Context, cfg *config.Config, hangups <-chan os.Si
 	t.requestTasks.start(n.store.Run, n.view.Run, n.origin.Run, n.streams.Run, n.runPeers, n.watchLimits, n.guardMemory, releaseMemory)
 	t.cluster.start(n.cache.Purges().Run, n.purges.Run, n.invalidations.Run, n.replicator.Run, n.runCluster, n.serveView, n.probeSelf)
 	t.stateWriters.start(n.sites.Run, n.certs.Run, n.preloader.Run, n.receiveInvalidations)
-	t.requestTasks.start(n.history.Run)
+	t.requestTasks.start(n.history.Run, n.watchCoverage)
 	t.cluster.start(n.history.WatchProblems, n.serveHistory)
 	commands := n.beginServing(hangups)
 	t.stateWriters.start(n.notifier.Run)
