@@ -172,3 +172,30 @@ func TestProxyProtocolIsValidated(t *testing.T) {
 		t.Error("trusts somebody by default")
 	}
 }
+
+func TestTCPHealthCheckIsNoFailedHandshake(t *testing.T) {
+	for _, test := range []struct {
+		trust []string
+		send  string
+		want  uint64
+	}{
+		{nil, "", 0},
+		{nil, "\x16", 1},
+		{[]string{"127.0.0.1"}, "", 0},
+		{[]string{"127.0.0.1"}, proxyV2Client, 0},
+		{[]string{"127.0.0.1"}, proxyV2Client + "\x16", 1},
+		{[]string{"127.9.0.1"}, "", 0},
+		{[]string{"127.9.0.1"}, "\x16", 1},
+	} {
+		e := start(t, setup{config: Config{ProxyProtocol: ProxyProtocol{Trust: test.trust}}})
+		c := dialFrom(t, "127.0.0.1", e.httpsAddr)
+		_, _ = io.WriteString(c, test.send)
+		_ = c.(*net.TCPConn).CloseWrite()
+		_, _ = io.ReadAll(c)
+		c.Close()
+		stats := e.Stats().Gate
+		if got := stats.HandshakesFailed.Load() + stats.ProxyRefused.Load(); got != test.want {
+			t.Errorf("trust %v, sent %q: counted %d failures, want %d", test.trust, test.send, got, test.want)
+		}
+	}
+}
