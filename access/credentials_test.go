@@ -123,8 +123,12 @@ func TestIdentityComesOnlyFromTheLoginService(t *testing.T) {
 			}
 			return append([]message.Field{{"x-other", "o"}}, c.identity...), c.identity != nil
 		}
-		a, r := New(), &message.Request{Route: rt, Method: "GET", Scheme: "https", Host: "a.test", Target: c.target, Fields: []message.Field{{"x-user", "forged"}}}
+		a, r := New(), &message.Request{Route: rt, Method: "GET", Scheme: "https", Host: "a.test", Target: c.target}
+		r.Fields = []message.Field{{"x-user", "forged"}, {"x-user", "again"}, {"x_user", "alias"}, {"x-plan", "forged"}}
 		DropIdentityHeaders(r)
+		if len(r.Fields) > 0 {
+			t.Errorf("rules see %q, want no forged header", r.Fields)
+		}
 		if v := a.CheckCredentials(r, new(signedurl.Token), nil); v.Action != NeedsHandler {
 			t.Fatalf("got %+v, want NeedsHandler", v)
 		}
