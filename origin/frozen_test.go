@@ -2,21 +2,55 @@ package origin
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"io"
+	"net"
 	"net/http"
-	"net/http/httptest"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"edgecdn/internal/listen"
 	client "edgecdn/message"
 	"edgecdn/pool"
 )
 
-// The first endpoint pauses in a response, and its health checks change meanwhile. The cases run at once, because
-// each must wait.
+// pipeNetwork connects to handlers by address, in memory, so that a test can run in simulated time.
+type pipeNetwork map[string]http.HandlerFunc
+
+func (pipeNetwork) Open(listen.Key) (any, error) { return nil, errors.ErrUnsupported }
+
+func (n pipeNetwork) Dialer(*net.Dialer) listen.DialFunc {
+	return func(_ context.Context, _, address string) (net.Conn, error) {
+		near, far := net.Pipe()
+		go http.Serve(&oneConnListener{far}, n[address])
+		return near, nil
+	}
+}
+
+type oneConnListener struct{ conn net.Conn }
+
+func (l *oneConnListener) Addr() net.Addr { return new(net.TCPAddr) }
+func (l *oneConnListener) Close() error   { return nil }
+
+func (l *oneConnListener) Accept() (net.Conn, error) {
+	conn := l.conn
+	if conn == nil {
+		return nil, net.ErrClosed
+	}
+	l.conn = nil
+	return conn, nil
+}
+
+// The first endpoint pauses in a response, and its health checks change meanwhile.
 func TestOnlyAFrozenEndpointLosesItsSharedFetches(t *testing.T) {
+	synctest.Test(t, testFrozenEndpoints)
+}
+
+func testFrozenEndpoints(t *testing.T) {
 	const hang, cut = 0, "an error"
 	var cases, checks sync.WaitGroup
 	ctx, stop := context.WithCancel(t.Context())
@@ -38,8 +72,10 @@ func TestOnlyAFrozenEndpointLosesItsSharedFetches(t *testing.T) {
 		"both busy":            {health: hang, standbyHealth: hang, want: "first"},
 	} {
 		var began atomic.Bool
+		network := pipeNetwork{}
 		endpoint := func(priority, health int, serve http.HandlerFunc) pool.Endpoint {
-			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			address := fmt.Sprint("127.0.0.1:", 9000+priority)
+			network[address] = func(w http.ResponseWriter, r *http.Request) {
 				switch {
 				case r.URL.Path != "/health":
 					serve(w, r)
@@ -49,9 +85,8 @@ func TestOnlyAFrozenEndpointLosesItsSharedFetches(t *testing.T) {
 				default:
 					w.WriteHeader(health)
 				}
-			}))
-			t.Cleanup(server.Close)
-			return pool.Endpoint{Address: server.Listener.Addr().String(), Priority: priority}
+			}
+			return pool.Endpoint{Address: address, Priority: priority}
 		}
 		first := endpoint(0, c.health, func(w http.ResponseWriter, r *http.Request) {
 			if began.Store(true); c.inBody {
@@ -67,7 +102,7 @@ func TestOnlyAFrozenEndpointLosesItsSharedFetches(t *testing.T) {
 		f := newFixture(t, Config{URL: "http://origin.test", Retries: Retries{Off: c.noRetries, Max: new(2)}, Pool: pool.Config{
 			Endpoints: []pool.Endpoint{first, standby},
 			Health:    pool.Health{Type: pool.HealthHTTP, Path: "/health", Interval: 500 * time.Millisecond, Timeout: 500 * time.Millisecond, Fall: 1},
-		}})
+		}, Sockets: &listen.Sockets{Simulated: network}})
 		checks.Go(func() { _ = f.Run(ctx) })
 		cases.Go(func() {
 			q, ended := originRequest(f.request(t.Context(), "GET", "/", nil), "/", nil), new(atomic.Uint64)
