@@ -32,7 +32,7 @@ SOAKTIME ?= 10m
 MUTATE ?= access access/htpasswd access/signedurl cache/cachekey cache/policy cache/purged dictionary measure message origin/files publish/rules purge/forms
 
 .DEFAULT_GOAL := help
-.PHONY: help build dist package image release install run quick test test-full test-kubernetes simulate soak check check-basic check-shell check-js check-idle check-full-idle check-modules compile compile-full unit race without-race e2e e2e-full e2e-install bench bench-short bench-hitratio bench-store fuzz mutate setup setup-full deploy-test clean
+.PHONY: help build dist package image release install run quick test test-full test-kubernetes simulate soak check check-basic check-shell check-js check-idle check-full-idle check-modules compile compile-full unit race without-race e2e e2e-full e2e-install bench bench-release bench-short bench-hitratio bench-store fuzz mutate setup setup-full deploy-test clean
 
 help: ## print this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -99,6 +99,10 @@ soak: setup build ## long kill, flood and endurance runs, SOAKTIME each (default
 bench: build ## measure CPU per request beside nginx and write docs/performance.md; BENCH="-topics miss,pass" for some tables
 	@tools/setup.sh bench
 	$(GO) run ./bench -edge bin/edge -origin bin/origin $(BENCH)
+
+bench-release: build ## compare CPU per request with the last release; OLD and NEW name other commits or programs
+	@tools/setup.sh bench
+	@tools/bench-release.sh "$(GO)" "$(OLD)" "$(or $(NEW),bin/edge)" $(BENCH)
 
 bench-short: build ## run a short benchmark without writing results
 	@tools/setup.sh bench

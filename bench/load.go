@@ -39,9 +39,12 @@ func loadWrkTLS(ctx context.Context, s *suite, target *server, spec *row, d time
 func wrk(ctx context.Context, s *suite, base string, spec *row, d time.Duration) (int64, error) {
 	var text strings.Builder
 	text.WriteString("local paths = {\"" + strings.Join(spec.paths, `","`) + "\"}\n")
-	returnRequest := "return wrk.format('GET', paths[n])"
+	if spec.postBody != "" {
+		fmt.Fprintf(&text, "wrk.method, wrk.body = %q, %q\n", spec.method(), spec.postBody)
+	}
+	returnRequest := "return wrk.format(nil, paths[n])"
 	if spec.uniqueURLs {
-		returnRequest = fmt.Sprintf("return wrk.format('GET', paths[n] .. '&fresh=%d-' .. total)", time.Now().UnixNano())
+		returnRequest = fmt.Sprintf("return wrk.format(nil, paths[n] .. '&fresh=%d-' .. total)", time.Now().UnixNano())
 	}
 	fmt.Fprintf(&text, `local n, total = 0, 0
 request = function()

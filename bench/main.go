@@ -24,6 +24,7 @@ import (
 // settings holds the command-line flags.
 type settings struct {
 	edgePath, originPath string        // paths of the programs
+	oldEdgePath          string        // an earlier build to compare with; see release.go
 	resultsDir           string        // directory of the results files
 	pagePath             string        // path of the generated page
 	rounds               int           // measurements per server and row
@@ -41,6 +42,7 @@ type settings struct {
 func main() {
 	var s settings
 	flag.StringVar(&s.edgePath, "edge", "bin/edge", "the edge `program`")
+	flag.StringVar(&s.oldEdgePath, "old", "", "compare -edge only with this earlier `program`, and write nothing")
 	flag.StringVar(&s.originPath, "origin", "bin/origin", "the origin `program`")
 	flag.StringVar(&s.resultsDir, "results", "bench/results", "`directory` of results")
 	flag.StringVar(&s.pagePath, "docs", "docs/performance.md", "`file` of the page")
@@ -81,6 +83,9 @@ func run(ctx context.Context, s settings) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Hour)
 	defer cancel()
+	if s.oldEdgePath != "" {
+		return compareReleases(ctx, s)
+	}
 	suite, err := newSuite(ctx, s)
 	if err != nil {
 		return err

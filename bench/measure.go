@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"os"
 	"runtime"
 	"slices"
@@ -35,8 +36,16 @@ type row struct {
 	connections int
 	streams     int // concurrent streams per HTTP/2 or HTTP/3 connection
 	resumeTLS   bool
-	postQuantum bool // the client offers X25519MLKEM768 as well as X25519
-	uniqueURLs  bool // each request has a new URL
+	postQuantum bool   // the client offers X25519MLKEM768 as well as X25519
+	uniqueURLs  bool   // each request has a new URL
+	postBody    string // if set, wrk sends it in a POST
+}
+
+func (r *row) method() string {
+	if r.postBody != "" {
+		return http.MethodPost
+	}
+	return http.MethodGet
 }
 
 // loadFunc sends requests for about d and returns the number of complete responses.

@@ -46,7 +46,8 @@ type suite struct {
 	http2Rate           map[string]float64 // requests per second in the last run, by server and row name
 }
 
-func newSuite(ctx context.Context, set settings) (_ *suite, err error) {
+// newEmptySuite returns a suite with a directory and a certificate, but no servers.
+func newEmptySuite(set settings) (*suite, error) {
 	dir, err := os.MkdirTemp("", "edge-bench-")
 	if err != nil {
 		return nil, err
@@ -56,14 +57,23 @@ func newSuite(ctx context.Context, set settings) (_ *suite, err error) {
 		return nil, err
 	}
 	s := &suite{settings: set, dir: dir, versions: map[string]string{}, http2Rate: map[string]float64{}}
+	if err := makeCertificate(dir); err != nil {
+		s.close()
+		return nil, err
+	}
+	return s, nil
+}
+
+func newSuite(ctx context.Context, set settings) (_ *suite, err error) {
+	s, err := newEmptySuite(set)
+	if err != nil {
+		return nil, err
+	}
 	defer func() {
 		if err != nil {
 			s.close()
 		}
 	}()
-	if err := makeCertificate(dir); err != nil {
-		return nil, err
-	}
 	for _, step := range []func(context.Context) error{s.startOrigin, s.startEdge, s.startEdgeDisk, s.startNginx, s.startReference, s.startH2OriginServers} {
 		if err := step(ctx); err != nil {
 			return nil, err
@@ -135,8 +145,11 @@ func (s *suite) newEdge(ctx context.Context) (*server, error) {
 	return s.startEdgeNode(ctx, "edge-"+rand.Text()[:8], "{url: "+s.originURL+"}", "combined", "")
 }
 
+// smallMemoryConfig makes most hits come from the disk tier.
+const smallMemoryConfig = "store: {memory: {bytes: 16MiB}, disk: [{path: {dir}/{name}-tier, bytes: 2GiB}]}\n"
+
 func (s *suite) startEdgeDisk(ctx context.Context) (err error) {
-	s.edgeWithDisk, err = s.startEdgeNode(ctx, "edge-disk", "{url: "+s.originURL+"}", "combined", "store: {memory: {bytes: 16MiB}, disk: [{path: "+filepath.Join(s.dir, "edge-disk-tier")+", bytes: 2GiB}]}\n")
+	s.edgeWithDisk, err = s.startEdgeNode(ctx, "edge-disk", "{url: "+s.originURL+"}", "combined", smallMemoryConfig)
 	return err
 }
 
@@ -148,9 +161,10 @@ func (s *suite) startEdgeNode(ctx context.Context, name, origin, logFormat, extr
 		return nil, err
 	}
 	plainAddr, tlsAddr, admin := addresses[0], addresses[1], addresses[2]
-	config := strings.NewReplacer("{dir}", s.dir, "{name}", name, "{clear}", plainAddr, "{tls}", tlsAddr, "{admin}", admin, "{origin}", origin, "{log}", logFormat).Replace(edgeConfig)
+	config := strings.NewReplacer("{dir}", s.dir, "{name}", name, "{clear}", plainAddr, "{tls}", tlsAddr,
+		"{admin}", admin, "{origin}", origin, "{log}", logFormat).Replace(edgeConfig + extraConfig)
 	file := filepath.Join(s.dir, name+".yaml")
-	if err := os.WriteFile(file, []byte(config+extraConfig), 0o600); err != nil {
+	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
 		return nil, err
 	}
 	p, err := s.run(ctx, name, httpProbe("http://"+admin+"/readyz"), s.edgePath, "serve", "--config", file)
