@@ -5,10 +5,16 @@ COMMIT   = $(shell git describe --always --dirty --abbrev=7 2>/dev/null)
 VERSION ?= $(shell git describe --tags --dirty 2>/dev/null || echo $(RELEASE)-$(if $(COMMIT),g$(COMMIT),dev))
 GOBUILD  = $(GO) build -ldflags "-s -w -X main.version=$(VERSION)"
 TOOL     = $(GO) tool -modfile=tools/go.mod
+# Outside the module, reading a setting downloads no toolchain.
+GOENV    = $(GO) -C / env
 # One set of build flags for programs, checks and tests, so that each package is compiled once,
 # and once more for the race detector. Programs and tests are linked without DWARF, so none is generated.
 export CGO_ENABLED = 0
-export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath -gcflags=all=-dwarf=false
+export GOFLAGS := $(shell $(GOENV) GOFLAGS) -trimpath -gcflags=all=-dwarf=false
+# An installed Go that satisfies go.mod needs no download. Packages and releases still follow its toolchain line.
+ifeq ($(shell $(GOENV) GOTOOLCHAIN) $(shell GOTOOLCHAIN=local $(GO) list -m 2>/dev/null),auto edgecdn)
+build run quick test: export GOTOOLCHAIN = local
+endif
 # go test need not run vet, because the checks do.
 GOTEST   = $(GO) test -vet=off
 # Tests that mostly wait run two to a core.

@@ -73,7 +73,11 @@ func pebbleCommand(t *testing.T, resolver string, lifetime time.Duration, settin
 	if _, err := os.Stat(program); err != nil {
 		build := exec.Command("go", "build", "-modfile=tools/go.mod", "-o", program, "github.com/letsencrypt/pebble/v2/cmd/pebble")
 		build.Dir = ".."
-		if out, err := build.CombinedOutput(); err != nil {
+		out, err := build.CombinedOutput()
+		if err != nil && strings.Contains(string(out), "requires go >= ") {
+			t.Skipf("SKIPPED: the test CA needs a later patch release of Go: %s", out)
+		}
+		if err != nil {
 			t.Fatalf("%v: %s", err, out)
 		}
 	}

@@ -33,6 +33,20 @@ git tag v1.2.3; show`)
 	}
 }
 
+func TestMakefileDownloadsGoOnlyIfTheInstalledOneIsTooOld(t *testing.T) {
+	requirePrograms(t, "make", "go")
+	for minimum, wantDownload := range map[string]bool{"1.26.0": false, "1.999.0": true} {
+		cmd := exec.Command("sh", "-ec", `cp ../../Makefile "$1"; cd "$1"
+printf 'module edgecdn\ngo %s\ntoolchain go1.999.1\n' "$0" >go.mod
+make -s build GOBUILD='go version && :'`, minimum, t.TempDir())
+		cmd.Env = append(os.Environ(), "GOTOOLCHAIN=auto", "GOPROXY=off", "MAKEFLAGS=")
+		out, err := cmd.CombinedOutput()
+		if strings.Contains(string(out), "download") != wantDownload || (err != nil) != wantDownload {
+			t.Errorf("go.mod requires %s: %q, %v; want an attempt to download: %v", minimum, out, err, wantDownload)
+		}
+	}
+}
+
 // A package manager must see each later build as an upgrade, whatever its commit's hash.
 func TestPackageVersionsGrow(t *testing.T) {
 	requirePrograms(t, "bash", "dpkg")
