@@ -94,10 +94,27 @@ func renameOrigins(value any, key string, names map[any]any) any {
 	return value
 }
 
+// addPullZoneFiles checks that the origin of a pull zone sees every visitor as the same guest.
+func (s *comboSite) addPullZoneFiles() {
+	for name, want := range map[string]string{"Cookie": "", "Authorization": "", "Referer": "https://www.example.com/"} {
+		path := "/assets/" + strings.ToLower(name)
+		s.probe(comboResource{path: path, reads: readsHeader(name), expectedVariant: constantVariant(want)},
+			memberA.with(name, "session=$"), memberB.with(name, "session=$"), guestC)
+	}
+	for _, directive := range []string{"private", "no-store"} {
+		s.serve(comboResource{path: "/assets/" + directive, header: []string{"Cache-Control", directive},
+			reads: readsHeader("X-Visitor"), beforeProbes: sendInOrder(sessionA, guestC)})
+	}
+}
+
 // addApplication adds the kinds of personal page that applications often fail to mark as private.
 func (s *comboSite) addApplication(example string) {
 	if example == "package-files" { // a bucket has no sessions
 		s.probe(comboResource{path: "/font", reads: readsHeader("Origin"), header: bothValidatorHeaders}, memberA.with("Origin", "https://app.test"), guestC)
+		return
+	}
+	if example == "pull-zone" {
+		s.addPullZoneFiles()
 		return
 	}
 	cookie, folder := "session=$", ""

@@ -98,6 +98,9 @@ func run(args []string) int {
 	}
 	ctx, err := parser.Parse(insertDashesBeforeTXTValues(joinTokenFlag(args)))
 	if err != nil {
+		if mentionsPullZone(args) {
+			err = withPullZoneExample(err)
+		}
 		printError(fmt.Sprintf("%v\nSee edge --help, or edge COMMAND --help.", err))
 		return exitUsage
 	}

@@ -1,0 +1,95 @@
+package main
+
+// init_pull_zone.go implements edge init --pull-zone.
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"edgecdn/internal/authority"
+	"edgecdn/internal/target"
+)
+
+const (
+	pullZoneExample = "edge init --pull-zone https://www.example.com --host cdn.example.com --folder /assets"
+	// defaultInitOrigin repeats the default in the tag of initCmd.Origin.
+	defaultInitOrigin = "http://127.0.0.1:9000"
+)
+
+func (c *initCmd) isPullZone() bool { return c.PullZone != nil || c.Folder != nil }
+
+// mentionsPullZone reports whether arguments that cannot be parsed were meant to create a pull zone.
+func mentionsPullZone(args []string) bool {
+	return args[0] == "init" && slices.ContainsFunc(args, func(arg string) bool {
+		return strings.Contains(arg, "pull-zone") || strings.HasPrefix(arg, "--folder")
+	})
+}
+
+func withPullZoneExample(err error) error {
+	return fmt.Errorf("%w\nExample: %s", err, pullZoneExample)
+}
+
+// adaptToPullZone checks the flags of a pull zone, and makes the site the origin.
+func (c *initCmd) adaptToPullZone(s *templateData) error {
+	switch {
+	case c.PullZone == nil:
+		return errors.New("--folder needs --pull-zone with the site's URL")
+	case c.Origin != defaultInitOrigin:
+		return errors.New("remove --origin: the URL after --pull-zone is the origin")
+	case len(c.Host) == 0:
+		return errors.New("--pull-zone needs --host with the CDN's name")
+	case len(c.Folder) == 0:
+		return errors.New("--pull-zone needs --folder with a public folder of the site")
+	}
+	scheme, rest, _ := strings.Cut(strings.ToLower(*c.PullZone), "://")
+	site, ok := authority.Parse(strings.TrimSuffix(rest, "/"), scheme)
+	if !ok || (scheme != "http" && scheme != "https") {
+		return fmt.Errorf("--pull-zone %q must be https:// or http:// and the site's name, without a path", *c.PullZone)
+	}
+	for _, text := range c.Host {
+		name, ok := authority.Parse(text, "")
+		if !ok || name != authority.WithoutPort(name) {
+			return fmt.Errorf("--host %q must be the CDN's name, without a scheme, port or wildcard", text)
+		}
+		if name == site {
+			return fmt.Errorf("--host %q is the site itself: give the CDN another name", text)
+		}
+	}
+	var patterns []string
+	for _, folder := range c.Folder {
+		pattern, err := folderPattern(folder)
+		if err != nil {
+			return fmt.Errorf("--folder %q %w", folder, err)
+		}
+		patterns = append(patterns, pattern)
+	}
+	s.Origin = scheme + "://" + site
+	s.HealthHost = site
+	s.Folders = quoteList(patterns)
+	return nil
+}
+
+// folderPattern returns the path pattern for a folder written as assets, /assets, /assets/ or /assets/*.
+func folderPattern(folder string) (string, error) {
+	path := "/" + strings.Trim(strings.TrimSuffix(strings.TrimSpace(folder), "/*"), "/")
+	switch {
+	case path == "/":
+		return "", errors.New("would expose the whole site: name its public folders")
+	case strings.Contains(path, " /"):
+		return "", errors.New("names several folders: repeat --folder for each")
+	case strings.ContainsAny(path, `*?#$;\`), strings.Contains(path, "//"), target.HasDotSegment(path):
+		return "", errors.New(`must be a folder's path in the site's URLs, without //, dot segments or any of *?#$;\`)
+	}
+	// Package url would also escape characters that browsers send as they are, such as parentheses.
+	var escaped strings.Builder
+	for _, c := range []byte(path) {
+		if c <= ' ' || c > '~' {
+			fmt.Fprintf(&escaped, "%%%02X", c)
+		} else {
+			escaped.WriteByte(c)
+		}
+	}
+	return target.Canonical(escaped.String()) + "/*", nil
+}
