@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"edgecdn/internal/reason"
 	"edgecdn/internal/target"
 	"edgecdn/message"
 )
@@ -35,7 +36,7 @@ func (a *Access) forwardAuth(ctx context.Context, w http.ResponseWriter, r *mess
 	service, sub := r.Route.Credentials.Ask, r.Clone()
 	sub.Route = r.Route.ForLoginService()
 	sub.Authority = sub.Host // the canonical host, which selected the route
-	sub.Outcome = message.Outcome{Detail: "ask"}
+	sub.Outcome = message.Outcome{Detail: reason.Ask}
 	response, ok := send(ctx, w, sub, service.Path, func(fields []message.Field) []message.Field { return addOriginalRequestHeaders(fields, sub) })
 	if !ok {
 		a.stats.ForwardAuth.Add(1)

@@ -16,6 +16,7 @@ import (
 
 	"edgecdn/cache/cachekey"
 	"edgecdn/cache/policy"
+	"edgecdn/internal/reason"
 	"edgecdn/message"
 )
 
@@ -82,7 +83,7 @@ func (f *fill) sendConfirmation(r *message.Request, p *policy.Response, kind uin
 	}
 	_ = resp.Body.Close()
 	why := c.unstorableReason(r, resp)
-	refused = contradictsStored(r, resp, why) && (why != "" || resp.Code != p.Status())
+	refused = contradictsStored(r, resp, why) && (why != reason.None || resp.Code != p.Status())
 	if refused || (resp.Code == http.StatusNotModified && p.Updated(r, resp.Received, f.lookup.varyMarker) == nil) {
 		f.withdrawEverywhere(began)
 		return true
@@ -127,7 +128,7 @@ func (c *Cache) leaveConfirmationQueue(queue *confirmationQueue, refused bool) {
 // confirmationInterval, or if the kind of refusal is paused. The caller holds mu.
 func (c *Cache) isConfirmationDue(url, kind uint64) bool {
 	now := time.Now()
-	return c.recentConfirmations.reason(url, now) == "" && c.recentConfirmations.reason(kind, now) == ""
+	return !c.recentConfirmations.has(url, now) && !c.recentConfirmations.has(kind, now)
 }
 
 // beginConfirmation returns nil if no confirmation is due. Otherwise the caller sends one, and then calls end.
@@ -138,18 +139,18 @@ func (c *Cache) beginConfirmation(url, kind uint64) (end func()) {
 	if !c.isConfirmationDue(url, kind) {
 		return nil
 	}
-	c.recentConfirmations.set(url, now.Add(inFlightTimeMax), "in flight")
+	c.recentConfirmations.set(url, now.Add(inFlightTimeMax), reason.None)
 	return func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.recentConfirmations.set(url, now.Add(confirmationInterval), "recent")
+		c.recentConfirmations.set(url, now.Add(confirmationInterval), reason.None)
 	}
 }
 
 func (c *Cache) pauseConfirmations(kind uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.recentConfirmations.set(kind, time.Now().Add(confirmationPause), "paused")
+	c.recentConfirmations.set(kind, time.Now().Add(confirmationPause), reason.None)
 }
 
 // confirmationRequest derives a request from f's that does not identify the client. If the stored response is

@@ -13,6 +13,7 @@ import (
 	"edgecdn/cache/compress"
 	"edgecdn/cache/policy"
 	"edgecdn/internal/buffers"
+	"edgecdn/internal/reason"
 	"edgecdn/message"
 )
 
@@ -36,7 +37,7 @@ func (x *exchange) sendDecompressed(p *policy.Response, raw io.Reader, a *policy
 	if x.cache.stats.Decodings.Add(1) > concurrentDecompressionsMax {
 		x.cache.stats.Decodings.Add(-1)
 		x.cache.stats.DecodingsRefused.Add(1)
-		x.passIfAllowed(message.FwdMiss, "decodings-refused")
+		x.passIfAllowed(message.FwdMiss, reason.DecodingsRefused)
 		return
 	}
 	defer x.cache.stats.Decodings.Add(-1)

@@ -50,7 +50,7 @@ func TestExplainPredictsHits(t *testing.T) {
 				if (e.Action <= ActionStale) != r.Outcome.Hit {
 					t.Fatalf("seed %d, step %d: %s %s %v\nexplained %+v %+v\ngot %+v", seed, id, r.Method, r.Target, r.Fields, e, e.Copy, r.Outcome)
 				}
-				if seen[e.Why]++; r.Outcome.Hit {
+				if seen[e.Why.String()]++; r.Outcome.Hit {
 					seen["hit in "+r.Outcome.Tier]++
 				}
 				for synctest.Wait(); b.cache.stats.Fills.Load() > 0; synctest.Wait() {

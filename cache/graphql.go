@@ -16,6 +16,7 @@ import (
 	"edgecdn/cache/compress"
 	"edgecdn/cache/policy"
 	"edgecdn/graphql"
+	"edgecdn/internal/reason"
 	"edgecdn/message"
 	"edgecdn/proxy"
 )
@@ -24,8 +25,6 @@ const (
 	graphQLRequestMax = 64 << 10 // size of a request body
 	graphQLResultMax  = 2 << 20  // size of a decoded result, which is read whole before it is stored
 	graphQLMemoryMax  = 32 << 20 // total size of the results that are held in memory to be checked
-
-	detailGraphQLErrors = "graphql-errors"
 )
 
 // isGraphQL reports whether r is a GraphQL request, and not, say, one for an IDE's page.
@@ -73,12 +72,12 @@ func (x *exchange) rewriteGraphQL() decision {
 }
 
 // readGraphQL returns the query, or why the request is not cached.
-func (x *exchange) readGraphQL(parameters string) (query *message.GraphQLQuery, why string) {
+func (x *exchange) readGraphQL(parameters string) (query *message.GraphQLQuery, why reason.Reason) {
 	c, r := x.cache, x.r
 	post, format := r.Method == http.MethodPost, graphQLFormat(r.Fields)
 	switch {
 	case format == "" || !cachekey.IsKeyable(r) || r.HasBody != post || post && (parameters != "" || !isPlainJSON(r.Fields)):
-		return nil, "graphql-unsupported"
+		return nil, reason.GraphQLUnsupported
 	}
 	query = &message.GraphQLQuery{Parameters: strings.Clone(parameters)}
 	var parsed graphql.Query
@@ -92,22 +91,22 @@ func (x *exchange) readGraphQL(parameters string) (query *message.GraphQLQuery, 
 	case errors.Is(err, errPeekLimit):
 		return nil, c.countGraphQLLimit()
 	case errors.Is(err, graphql.ErrNotQuery):
-		return nil, "graphql-operation"
+		return nil, reason.GraphQLOperation
 	case err != nil:
-		return nil, "graphql-unsupported"
+		return nil, reason.GraphQLUnsupported
 	case post && parsed.ByReference && !c.queryHashes.Has(parsed.Hash):
-		return nil, "graphql-operation" // it may be a mutation
+		return nil, reason.GraphQLOperation // it may be a mutation
 	}
 	if parsed.Hash != "" && !parsed.ByReference && c.queryHashes.Add(parsed.Hash) {
 		c.stats.GraphQLEvicted.Add(1)
 	}
 	query.Key = parsed.Key + " " + format
-	return query, ""
+	return query, reason.None
 }
 
-func (c *Cache) countGraphQLLimit() (detail string) {
+func (c *Cache) countGraphQLLimit() (detail reason.Reason) {
 	c.stats.GraphQLLimited.Add(1)
-	return "graphql-limit"
+	return reason.GraphQLLimit
 }
 
 // graphQLFormat returns the result media type that a client accepts, or "" if it accepts neither. The
@@ -135,11 +134,11 @@ func isPlainJSON(fields []message.Field) bool {
 // rejectUncacheableGraphQL hands an unstorable result to the leader, and reports whether it did.
 func (f *fill) rejectUncacheableGraphQL(resp *proxy.Response) bool {
 	why := f.cache.checkGraphQL(resp, f.request.GraphQL != nil)
-	if why != "" {
+	if why != reason.None {
 		f.uncacheable = true // an error may be due to cookies that the fetch left out
 		f.handToLeader(resp, why)
 	}
-	return why != ""
+	return why != reason.None
 }
 
 func isJSON(fields []message.Field) bool {
@@ -148,15 +147,15 @@ func isJSON(fields []message.Field) bool {
 	return strings.HasSuffix(mediaType, "json")
 }
 
-// checkGraphQL reads a response on a GraphQL route and returns why it must not be stored, or "". The
+// checkGraphQL reads a response on a GraphQL route and returns why it must not be stored, or None. The
 // GraphQL types in the result become the response's groups. If the request was not recognised as a
 // query, the response need not be a result: it may be an IDE's page or a file.
-func (c *Cache) checkGraphQL(resp *proxy.Response, query bool) (why string) {
+func (c *Cache) checkGraphQL(resp *proxy.Response, query bool) (why reason.Reason) {
 	if !isJSON(resp.Fields) {
 		if query {
-			return detailGraphQLErrors
+			return reason.GraphQLErrors
 		}
-		return ""
+		return reason.None
 	}
 	body, err := peekBody(&resp.Body, resp.ContentLength, graphQLResultMax, &c.graphQLMemory)
 	if coded := compress.CodingOf(resp.Fields); err == nil && coded != 0 {
@@ -171,13 +170,13 @@ func (c *Cache) checkGraphQL(resp *proxy.Response, query bool) (why string) {
 	}
 	types, ok := graphql.ReadResult(body)
 	if err != nil || (!ok || resp.Code != http.StatusOK) && (query || bytes.Contains(body, []byte(`"errors"`))) {
-		return detailGraphQLErrors
+		return reason.GraphQLErrors
 	}
 	if len(types) > 0 {
 		resp.Fields = append(resp.Fields, message.Field{"surrogate-key", strings.Join(types, " ")})
 		message.Sort(resp.Fields)
 	}
-	return ""
+	return reason.None
 }
 
 var errPeekLimit = errors.New("cache: body too long to be read ahead")

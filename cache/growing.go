@@ -7,6 +7,7 @@ import (
 	"net/http"
 
 	"edgecdn/cache/policy"
+	"edgecdn/internal/reason"
 )
 
 // growingOffsetMax is how far into a growing body a range may start and still wait for the fill.
@@ -35,7 +36,7 @@ func (x *exchange) selectGrowingRange(f *fill, a *policy.Selection) bool {
 			*a = want
 			return true
 		case !storing && !x.viaPeer: // another fill would not get this far either
-			x.cache.markHitForMiss(sliceKey(f.key, nil, want.Offset/sliceBytes), hitForMissTime, "too-large")
+			x.cache.markHitForMiss(sliceKey(f.key, nil, want.Offset/sliceBytes), hitForMissTime, reason.TooLarge)
 			return false
 		case !storing || want.Offset >= growingOffsetMax || want.Length > rangeLookaheadMax:
 			return false

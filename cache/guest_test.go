@@ -14,6 +14,7 @@ import (
 
 	"edgecdn/cache/cachekey"
 	"edgecdn/cache/policy"
+	"edgecdn/internal/reason"
 	"edgecdn/message"
 	"edgecdn/route"
 )
@@ -207,7 +208,7 @@ func TestEntriesOfEarlierReleases(t *testing.T) {
 				b := newFixture(t, route.Host{}, false)
 				b.storeLegacyResponse(c.stored...)
 				b.splitByCookie(nil, c.origin)
-				if why := b.cache.Explain(b.request("GET", "/file")).Why; (why == "unverified") != (c.origin != nil) {
+				if why := b.cache.Explain(b.request("GET", "/file")).Why; (why == reason.Unverified) != (c.origin != nil) {
 					t.Errorf("Explain gives the reason %q", why)
 				}
 				if w := b.getFile(); w.status != c.status || !strings.Contains(w.sentHeader.Get("Cache-Status"), c.want) {

@@ -11,6 +11,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"edgecdn/cache/policy"
+	"edgecdn/internal/reason"
 	"edgecdn/message"
 	"edgecdn/proxy"
 )
@@ -69,7 +70,7 @@ func (h *pathHistory) predictsUnstorable(r *message.Request) bool {
 // recordStorability records whether a response is storable. It ignores error responses, which do not
 // predict later responses for the path.
 func (f *fill) recordStorability(resp *proxy.Response, part *slice) {
-	if resp.Code >= http.StatusBadRequest || f.peer.noStoreReason != "" {
+	if resp.Code >= http.StatusBadRequest || f.peer.noStoreReason != reason.None {
 		return
 	}
 	storable := f.storable(resp)

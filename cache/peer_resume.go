@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"edgecdn/cache/policy"
+	"edgecdn/internal/reason"
 	"edgecdn/message"
 	"edgecdn/proxy"
 )
@@ -24,7 +25,7 @@ type resumableBody struct {
 // makeResumable lets another node's body continue from the origin, once.
 func (f *fill) makeResumable(ctx context.Context, resp *proxy.Response) {
 	at, size, ok := contentSpan(resp)
-	if !ok || !resp.HasStrongETag() || f.peer.noStoreReason != "" || len(resp.Trailer) > 0 {
+	if !ok || !resp.HasStrongETag() || f.peer.noStoreReason != reason.None || len(resp.Trailer) > 0 {
 		return
 	}
 	tag, _ := message.Get(resp.Fields, "etag")

@@ -3,7 +3,11 @@ package cache
 // reload.go lets a client's request for revalidation override a guessed TTL, as apt and a browser's reload
 // expect. Each key is revalidated at most once in reloadInterval, so that clients cannot flood the origin.
 
-import "time"
+import (
+	"time"
+
+	"edgecdn/internal/reason"
+)
 
 const reloadInterval = time.Second
 
@@ -12,7 +16,7 @@ func (c *Cache) mayReload(key string) bool {
 	lo := c.store.Hasher().Key(key).Hash.Lo
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.fills[key] != nil || c.recentReloads.reason(lo, time.Now()) == ""
+	return c.fills[key] != nil || !c.recentReloads.has(lo, time.Now())
 }
 
 // resolveReload resolves a stepReload into a fetch or a hit. Only the first request in each
@@ -25,8 +29,8 @@ func (x *exchange) resolveReload(key string, d decision) decision {
 	defer c.mu.Unlock()
 	x.reloadHandled = true
 	switch {
-	case c.recentReloads.reason(lo, now) == "":
-		c.recentReloads.set(lo, now.Add(reloadInterval), "reload")
+	case !c.recentReloads.has(lo, now):
+		c.recentReloads.set(lo, now.Add(reloadInterval), reason.None)
 		c.stats.Reloads.Add(1)
 		return decision{step: stepFetch, fwd: d.fwd, sharing: d.sharing}
 	case c.fills[key] != nil && !x.r.AcceptsEvents():

@@ -3,6 +3,7 @@ package message
 import (
 	"strconv"
 
+	"edgecdn/internal/reason"
 	"edgecdn/relay"
 )
 
@@ -32,7 +33,7 @@ type Outcome struct {
 	Collapsed bool  // waited for another request's fetch
 	HasTTL    bool  // TTL has been set
 	TTL       int64 // seconds of freshness left; negative when stale
-	Detail    string
+	Detail    reason.Reason
 	// Key is the URL part of the cache key, if the route shows it.
 	Key string
 	// Tier is the source of the body: "memory", "disk", "peer", or "" for the origin.
@@ -46,7 +47,7 @@ type Outcome struct {
 
 // SharedFetch reports whether a response with this status came from another request's successful fetch.
 func (o *Outcome) SharedFetch(status int) bool {
-	return o.Collapsed && o.HasTTL && o.Detail != "stale-if-error" && status < 500
+	return o.Collapsed && o.HasTTL && o.Detail != reason.StaleIfError && status < 500
 }
 
 // OutcomeTokens lists every value that Token returns.
@@ -108,8 +109,8 @@ func (o *Outcome) AppendStatus(b []byte, name string) []byte {
 	if o.Key != "" {
 		b = appendSFString(append(b, "; key="...), o.Key)
 	}
-	if o.Detail != "" {
-		b = append(append(b, "; detail="...), o.Detail...)
+	if o.Detail != reason.None {
+		b = append(append(b, "; detail="...), o.Detail.String()...)
 	}
 	return b
 }

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/dunglas/httpsfv"
+
+	"edgecdn/internal/reason"
 )
 
 func TestAppendStatus(t *testing.T) {
@@ -16,7 +18,7 @@ func TestAppendStatus(t *testing.T) {
 		{Outcome{Hit: true, HasTTL: true, TTL: 30}, "edge; hit; ttl=30"},
 		{Outcome{Hit: true, HasTTL: true, TTL: -3}, "edge; hit; ttl=-3"},
 		{Outcome{Fwd: FwdStale, FwdStatus: 304, HasTTL: true, TTL: 60, Stored: true, Collapsed: true}, "edge; fwd=stale; fwd-status=304; ttl=60; stored; collapsed"},
-		{Outcome{Fwd: FwdURIMiss, Detail: "private"}, "edge; fwd=uri-miss; detail=private"},
+		{Outcome{Fwd: FwdURIMiss, Detail: reason.Private}, "edge; fwd=uri-miss; detail=private"},
 	} {
 		if got := string(tt.in.AppendStatus(nil, "edge")); got != tt.want {
 			t.Errorf("got %s, want %s", got, tt.want)
@@ -50,7 +52,7 @@ func TestOnlyASuccessfulFetchIsShared(t *testing.T) {
 	shared := Outcome{Collapsed: true, HasTTL: true}
 	want(t, "status 499", shared.SharedFetch(499), true)
 	want(t, "status 500", shared.SharedFetch(500), false)
-	for _, o := range []Outcome{{Collapsed: true}, {HasTTL: true}, {Collapsed: true, HasTTL: true, Detail: "stale-if-error"}} {
+	for _, o := range []Outcome{{Collapsed: true}, {HasTTL: true}, {Collapsed: true, HasTTL: true, Detail: reason.StaleIfError}} {
 		if o.SharedFetch(200) {
 			t.Errorf("%+v is a shared fetch, want none", o)
 		}

@@ -10,6 +10,7 @@ import (
 
 	"edgecdn/cache"
 	"edgecdn/config"
+	"edgecdn/internal/reason"
 	"edgecdn/message"
 	"edgecdn/route"
 	"edgecdn/server/gate"
@@ -63,17 +64,20 @@ func (n *node) explainRequest(parsed view.ParsedQuery, client netip.Addr) (e vie
 		return e
 	}
 	explained := n.cache.Explain(r)
-	e.Hit, e.Action, e.Why = explained.Action <= cache.ActionStale, actionTexts[explained.Action], view.ReasonWithPosition(explained.Why, bypassLine(n.reloader.Current(), r.Route))
+	e.Hit = explained.Action <= cache.ActionStale
+	e.Action = actionTexts[explained.Action]
+	e.Why = view.ReasonWithPosition(explained.Why.String(), bypassLine(n.reloader.Current(), r.Route))
 	if explained.Peer != "" {
 		e.Action = strings.Replace(e.Action, "the origin", "node "+explained.Peer, 1)
 	}
-	if explained.Why == string(message.FwdURIMiss) { // the cache keeps the reason for only a minute
-		if why := n.view.LastUncacheable(r.Host, r.Target); why != "" {
-			e.Why = "not stored last time (" + why + ")"
+	lacksTTL := explained.Why.Has(reason.LacksTTL)
+	if explained.Why == reason.URIMiss { // the cache keeps the reason for only a minute
+		if last := n.view.LastUncacheable(r.Host, r.Target); last.Text != "" {
+			e.Why = "not stored last time (" + last.Text + ")"
+			lacksTTL = last.Reason.Has(reason.LacksTTL) && last.Status/100 != 4 // an error is not a page
 		}
 	}
-	lacksTTL := strings.Contains(e.Why, view.Reason("no-freshness")) || strings.Contains(e.Why, view.Reason("cookie"))
-	if lacksTTL && !strings.Contains(e.Why, "(status ") { // an error is not a page
+	if lacksTTL {
 		e.Note = "to cache pages safely, set cache.key.only with cache.freshness, and bypass login cookies: " +
 			"see docs/guides/caching.md, and wordpress-remote.yaml and mediawiki.yaml in deploy/examples"
 	}

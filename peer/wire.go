@@ -30,6 +30,7 @@ import (
 	"edgecdn/cache"
 	"edgecdn/cluster"
 	"edgecdn/internal/h1"
+	"edgecdn/internal/reason"
 	"edgecdn/internal/trace"
 	"edgecdn/message"
 )
@@ -149,7 +150,7 @@ func decodeHeader(h http.Header) (cache.PeerHeader, bool) {
 	noStore := h.Get(fieldNoStore)
 	head := cache.PeerHeader{
 		Status: status, Fields: fields, Hit: h.Get(fieldHit) == "true", Anonymous: h.Get(fieldAnonymous) == "true",
-		NoStore: noStore, FreshFor: time.Duration(fresh),
+		NoStore: reason.Parse(noStore), FreshFor: time.Duration(fresh),
 	}
 	return head, ok && err == nil && status > http.StatusSwitchingProtocols && status <= 999 && (noStore == "" || h1.IsToken(noStore))
 }

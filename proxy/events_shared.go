@@ -15,6 +15,7 @@ import (
 
 	"edgecdn/cache/cachekey"
 	"edgecdn/cache/policy"
+	"edgecdn/internal/reason"
 	"edgecdn/message"
 	"edgecdn/relay"
 )
@@ -54,7 +55,7 @@ func (x *Responder) mayShareEvents() bool {
 // unsharedResponse is a response that may be sent only to the client whose request fetched it.
 type unsharedResponse struct {
 	Response
-	reason string
+	reason reason.Reason
 	claim  func() bool // reports false if the response was closed unclaimed
 	cancel context.CancelFunc
 }
@@ -233,7 +234,7 @@ func (s *subscription) sendUnshared(fwd message.Fwd) bool {
 // send sends the client's own stream, if it has one, until it has caught up, then the shared one.
 func (s *subscription) send(fwd message.Fwd, header *sharedStreamHeader, own io.ReadCloser) {
 	x := s.x
-	x.r.Outcome = message.Outcome{Fwd: fwd, Collapsed: own == nil, Detail: "shared-events"}
+	x.r.Outcome = message.Outcome{Fwd: fwd, Collapsed: own == nil, Detail: reason.SharedEvents}
 	drain, ok := x.beginLongLived(relay.Events)
 	if !ok {
 		return

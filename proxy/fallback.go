@@ -147,9 +147,3 @@ func (p *Proxy) fallBack(ctx context.Context, r *message.Request, origin string,
 	got.ProxyStatus = status + "; next-hop=" + quoteForwarded(fallback) // a token, or quoted (RFC 9209 2.1.2)
 	return &got
 }
-
-// Cache-Status details for a fallback's response and for an error page.
-const (
-	DetailFallback  = "fallback"
-	detailErrorPage = "error-page"
-)

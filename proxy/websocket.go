@@ -14,12 +14,13 @@ import (
 	"time"
 
 	"edgecdn/cache/policy"
+	"edgecdn/internal/reason"
 	"edgecdn/message"
 	"edgecdn/relay"
 )
 
 func (x *Responder) serveUpgrade() {
-	x.r.Outcome = message.Outcome{Fwd: message.FwdBypass, Detail: "upgrade"}
+	x.r.Outcome = message.Outcome{Fwd: message.FwdBypass, Detail: reason.Upgrade}
 	protocol, _ := x.r.Field("upgrade")
 	ctx, cancel := context.WithCancel(x.httpReq.Context())
 	defer cancel()

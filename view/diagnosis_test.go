@@ -109,7 +109,7 @@ func TestReasonsIncludeStatusAndVary(t *testing.T) {
 	fetches, want := n.topRowsOf(byFetches, ""), "status 404, "+Reason("private")
 	checkEqual(t, "fetches", fetches[0].Why, want)
 	checkEqual(t, "errors", n.topRowsOf(byErrors, "")[0].Why, want)
-	checkEqual(t, "explain", n.LastUncacheable(missing.Host, missing.Target), want)
+	checkEqual(t, "explain", n.LastUncacheable(missing.Host, missing.Target).Text, want)
 	checkEqual(t, "variant", fetches[1].Why, Reason("vary-miss")+" (Vary: cookie)")
 }
 

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/net/idna"
 
 	"edgecdn/internal/authority"
+	"edgecdn/internal/reason"
 	"edgecdn/internal/textfile"
 )
 
@@ -182,21 +183,29 @@ func (v *View) explainLocal(q ExplainQuery) NodeExplanation {
 	}
 }
 
+// Unstored describes a response that was not stored.
+type Unstored struct {
+	Reason reason.Reason
+	Status int
+	Text   string
+}
+
 // LastUncacheable returns why the response to the latest GET of a URL that went to an origin was not
-// stored. It returns "" if it was stored, or if no such request is recorded.
-func (c *recorder) LastUncacheable(host, target string) (reason string) {
+// stored. The result is zero if it was stored, or if no such request is recorded.
+func (c *recorder) LastUncacheable(host, target string) (last Unstored) {
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	var latest time.Time
 	for _, g := range []*ring{&c.recentOthers, &c.recentFailures} {
 		for i := range g.slots {
 			if r := &g.slots[i]; r.Target == target && r.Host == host && r.Method == "GET" && r.Kind != Local && r.Start.After(latest) {
-				if latest, reason = r.Start, ""; r.Kind == Uncacheable {
+				latest, last = r.Start, Unstored{}
+				if r.Kind == Uncacheable {
 					d := r.diagnose()
-					reason = d.withStatus(d.reason())
+					last = Unstored{reason.Parse(d.cause), d.status, d.withStatus(d.reason())}
 				}
 			}
 		}
 	}
-	return reason
+	return last
 }

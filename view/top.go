@@ -13,6 +13,8 @@ import (
 	"slices"
 	"strings"
 	"unsafe"
+
+	"edgecdn/internal/reason"
 )
 
 const (
@@ -273,7 +275,7 @@ func (t *topLists) row(list, i int) Row {
 func (t *topLists) explainFetches(s *topSlot) string {
 	const manyQueries, shortLifetime = 16, 120
 	switch queries := bits.OnesCount64(s.queryHashBits); {
-	case s.latestTTL > 0 && s.cause == "uri-miss" && queries >= manyQueries:
+	case s.latestTTL > 0 && s.cause == reason.URIMiss.String() && queries >= manyQueries:
 		advice := "see cache.key.query"
 		if name := t.parameters[s.index].mostVaried(manyQueries / 2); name != "" {
 			advice = name + " varies most; " + advice
@@ -281,7 +283,7 @@ func (t *topLists) explainFetches(s *topSlot) string {
 		return fmt.Sprintf("%d or more different query strings: %s", queries, advice)
 	case s.latestTTL == 0:
 		return "revalidated for each request"
-	case s.latestTTL > 0 && s.latestTTL < shortLifetime && s.cause != "vary-miss":
+	case s.latestTTL > 0 && s.latestTTL < shortLifetime && s.cause != reason.VaryMiss.String():
 		return fmt.Sprintf("fresh for only %d s", s.latestTTL)
 	}
 	return s.reason()

@@ -1,6 +1,10 @@
 package view
 
-import "strings"
+import (
+	"strings"
+
+	"edgecdn/internal/reason"
+)
 
 // uncacheableMax limits the pairs of host and reason that are counted separately. Further
 // responses count under the host otherLabel, which adds at most one pair for each reason.
@@ -21,7 +25,7 @@ func (u uncacheableCounts) add(r *Request) {
 		return
 	}
 	key := HostReason{r.Route, r.cause()}
-	if reasonByCause[key.Reason] == "" {
+	if reason.Parse(key.Reason).Text() == "" {
 		key.Reason = otherLabel
 	}
 	if u[key] == nil && len(u) >= uncacheableMax {

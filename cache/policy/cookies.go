@@ -10,9 +10,6 @@ import (
 	"edgecdn/route"
 )
 
-// DetailCookie is the reason for not storing a response that may depend on the request's cookies.
-const DetailCookie = "cookie"
-
 // MayBePersonal reports whether p may belong to one visitor, so that no other request may use it. That
 // happens if a release older than flagAnonymous stored p, or if one visitor's request revalidated it.
 func (p *Received) MayBePersonal(rt *route.Route) bool {

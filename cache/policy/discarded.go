@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"edgecdn/cache/cachekey"
+	"edgecdn/internal/reason"
 	"edgecdn/message"
 	"edgecdn/route"
 )
@@ -41,7 +42,7 @@ func (d *DiscardedResponses) Add(status int, fields []message.Field, static bool
 		d.directives = addMissing(d.directives, "no-store")
 	}
 	unshared := !static && !d.route.Bypass && !d.isReusable(status, fields, now)
-	if unshared || personalReason(d.route, p.Fields, &p.directives, false) != "" {
+	if unshared || personalReason(d.route, p.Fields, &p.directives, false) != reason.None {
 		d.directives = addMissing(d.directives, "private")
 	}
 	vary, known := VaryNames(p.Fields)

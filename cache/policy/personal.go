@@ -7,37 +7,38 @@ import (
 	"strings"
 	"time"
 
+	"edgecdn/internal/reason"
 	"edgecdn/internal/trace"
 	"edgecdn/message"
 	"edgecdn/route"
 )
 
-// personalReason returns why a response is for one client only, as a Cache-Status detail, or "". Every
+// personalReason returns why a response is for one client only, as a Cache-Status detail, or None. Every
 // way of sharing a response depends on it: fills, GraphQL results, event streams and the Cache-Control
 // that later caches receive. authorized is set if the request had an Authorization header that other
 // clients may lack.
-func personalReason(rt *route.Route, fields []message.Field, c *directives, authorized bool) string {
+func personalReason(rt *route.Route, fields []message.Field, c *directives, authorized bool) reason.Reason {
 	_, cookie := message.Get(fields, "set-cookie")
 	names, known := VaryNames(fields)
 	switch {
 	case slices.Contains(fields, message.Field{"cache-control", message.ReplacementDirective}):
-		return "replacement"
+		return reason.Replacement
 	case c.private:
-		return "private"
+		return reason.Private
 	case authorized && !c.public && c.sMaxAge == directiveAbsent && !c.mustRevalidate:
-		return "authorization" // RFC 9111 3.5
+		return reason.Authorization // RFC 9111 3.5
 	case slices.Contains(fields, message.Field{"cache-control", message.LoginDirective}):
-		return "authorization"
+		return reason.Authorization
 	case cookie:
-		return "set-cookie"
+		return reason.SetCookie
 	case slices.ContainsFunc(fields, func(f message.Field) bool { return slices.Contains(rt.NoStoreHeaders, f.Name) }):
-		return "no-store-header"
+		return reason.NoStoreHeader
 	case !known:
-		return "vary-star"
+		return reason.VaryStar
 	case slices.ContainsFunc(names, func(name string) bool { return isPerClientHeader(rt, name) }):
-		return "vary-client"
+		return reason.VaryClient
 	}
-	return ""
+	return reason.None
 }
 
 // isPerClientHeader reports whether edge gives a request header a different value for each client or
@@ -71,7 +72,7 @@ func clientCacheControl(r *message.Request, status int, contentType string, fiel
 		return value
 	case own.noStore, own.private && !configured.private:
 		return ""
-	case stored || configured.private || personalReason(r.Route, fields, &own, authorized) == "":
+	case stored || configured.private || personalReason(r.Route, fields, &own, authorized) == reason.None:
 		return value
 	}
 	private := "private"
@@ -131,5 +132,5 @@ func RestartClientTTL(r *message.Request, fields []message.Field) []message.Fiel
 // route's ignore setting does not apply.
 func IsPersonal(rt *route.Route, fields []message.Field) bool {
 	c, _ := effectiveDirectives(fields, rt.Targets)
-	return personalReason(rt, fields, &c, false) != ""
+	return personalReason(rt, fields, &c, false) != reason.None
 }

@@ -5,6 +5,7 @@ package policy
 import (
 	"strings"
 
+	"edgecdn/internal/reason"
 	"edgecdn/message"
 )
 
@@ -97,7 +98,8 @@ func (p *Response) Updated(r *message.Request, update Received, marker *Response
 		return nil // a weak ETag matched, but the slices may belong to another version
 	}
 	names, _ := VaryNames(update.Fields)
-	if ok, why := Storable(r, &update, -1); !ok && why != DetailCookie || len(names) > 0 && !marker.Covers(names) {
+	storable, why := Storable(r, &update, -1)
+	if (!storable && why != reason.Cookie) || (len(names) > 0 && !marker.Covers(names)) {
 		return nil
 	}
 	if groups, withinLimits := Groups(update.Fields, rt.Groups); !withinLimits || !keepsGroups(p, groups, rt.Groups) {

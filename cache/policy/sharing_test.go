@@ -66,7 +66,7 @@ func TestReasonsNotToStore(t *testing.T) {
 		{200, "", "cc: max-age=60|date: @-60", "expired-date"},
 	} {
 		ok, why := policy.Storable(request(plain, c.request), received(plain, c.status, c.response), 1)
-		if why != c.want || ok != (c.want == "") {
+		if why.String() != c.want || ok != (c.want == "") {
 			t.Errorf("%d %q for %q: storable is %v with reason %q, want reason %q", c.status, c.response, c.request, ok, why, c.want)
 		}
 	}
@@ -99,7 +99,7 @@ func TestRouteDecidesWhatIsStored(t *testing.T) {
 		{ignores("vary"), "vary: *", ""},
 	} {
 		_, why := policy.Storable(request(c.rt, ""), received(c.rt, 200, "cc: max-age=60|"+c.response), 100)
-		check(t, why, c.want, "case %d, reason for %q", i, c.response)
+		check(t, why.String(), c.want, "case %d, reason for %q", i, c.response)
 	}
 }
 

@@ -37,7 +37,7 @@ func wantHidden(t *testing.T, table *Table, want string) {
 	t.Helper()
 	for range 2 { // the second check uses what the first has recorded
 		eachStored(t, table, func(s *store.Stored) {
-			if why, _ := table.Peek(s); why != want || table.Admits(s) != (want == "") {
+			if why, _ := table.Peek(s); why.String() != want || table.Admits(s) != (want == "") {
 				t.Errorf("got reason %q and admitted %v, want reason %q", why, table.Admits(s), want)
 			}
 		})

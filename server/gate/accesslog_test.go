@@ -13,6 +13,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"edgecdn/internal/reason"
 	"edgecdn/message"
 )
 
@@ -28,7 +29,7 @@ func logRecords() []record {
 		route:   "www.example.com", routePattern: "/*", userAgent: "Mozilla/5.0", referer: "https://example.com/",
 	}, {
 		time: at, client: client, method: "GET", scheme: "http", host: "a.test", target: "/", version: "HTTP/1.1",
-		status: 502, duration: time.Minute, outcome: &message.Outcome{Fwd: message.FwdStale, FwdStatus: 503, Stored: true, Collapsed: true, HasTTL: true, TTL: -3, Detail: "late"},
+		status: 502, duration: time.Minute, outcome: &message.Outcome{Fwd: message.FwdStale, FwdStatus: 503, Stored: true, Collapsed: true, HasTTL: true, TTL: -3, Detail: reason.Parse("late")},
 		route: "a.test", routePattern: "/x", aborted: true,
 	}, { // client input must not inject line breaks or terminal escapes
 		time: at, client: netip.MustParseAddrPort("[2001:db8::1]:1"), method: "G\"ET", scheme: "http", host: "a\nb", target: "/\"\\\r\n\x00\x1b[31m\x7f\xff\u2028\u009bä",

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"edgecdn/internal/reason"
 	"edgecdn/message"
 )
 
@@ -18,7 +19,7 @@ func TestLogFieldsAreDocumented(t *testing.T) {
 	}
 	r := record{
 		method: "GET", scheme: "https", host: "h", target: "/", version: "HTTP/2.0", status: 200, bytes: 1, duration: time.Second,
-		outcome: &message.Outcome{FwdStatus: 200, HasTTL: true, Stored: true, Collapsed: true, Detail: "d", Tier: "memory"},
+		outcome: &message.Outcome{FwdStatus: 200, HasTTL: true, Stored: true, Collapsed: true, Detail: reason.Private, Tier: "memory"},
 		route:   "r", routePattern: "/*", userAgent: "a", referer: "r", node: "n", country: "DE", aborted: true, refusalReason: "body_bytes",
 	}
 	var fields map[string]any

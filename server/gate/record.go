@@ -148,7 +148,7 @@ func appendOutcome(b []byte, o *message.Outcome) []byte {
 	if o.HasGRPC {
 		b = appendNumber(b, "grpc_status", int64(o.GRPC))
 	}
-	b = appendString(b, "detail", o.Detail)
+	b = appendString(b, "detail", o.Detail.String())
 	return appendString(b, "tier", o.Tier)
 }
 
