@@ -213,8 +213,12 @@ func generateReference(t *testing.T) []byte {
 				level = "####"
 			}
 			fmt.Fprintf(&out, "%s `%s`\n\n", level, tableTitle(block))
+			fmt.Fprintf(&out, "Guide: %s\n\n", guideLink(t, tableTitle(block)))
 		}
 		fmt.Fprintf(&out, "|Key|Type|Default|Reloadable|Description|\n|---|---|---|---|---|\n%s\n", rows[block])
+		if text := blockConfigurations[tableTitle(block)]; text != "" {
+			fmt.Fprintf(&out, "```yaml\n%s```\n\n", text)
+		}
 		if text := blockExample(t, examples, block, mapKeys[block]); text != "" {
 			fmt.Fprintf(&out, "Example: `%s`\n\n", text)
 		}
