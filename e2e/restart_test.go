@@ -275,6 +275,32 @@ func TestRestartFromAndToTheFifthRelease(t *testing.T) {
 	wantPurgeThroughOldProcess(t, n, "/b", purge)
 }
 
+func TestRestartFromAndToTheSixthRelease(t *testing.T) {
+	old, current := releasedEdge(t, "5a3db4c5"), filepath.Join(binDir, "edge")
+	n, _ := startRestartable(t, restartConfigFor(countingOrigin(t)))
+	stored := map[string]int{}
+	stored["/kept"], _ = n.fetch(t, "/kept")
+	visitor := &http.Client{Transport: new(http.Transport)}
+	startSteadyClients(t, 10*time.Millisecond, map[string]func() error{
+		"h1": func() error { return wantOK(visitor.Get("http://" + n.http + "/kept")) },
+	})
+	for i, program := range []string{old, current, old} {
+		path := fmt.Sprint("/", i)
+		eventually(t, "all responses are on disk", func() bool {
+			stored[path], _ = n.fetch(t, path)
+			return int(metricSum(t, n, "edge_store_objects", `tier="disk"`)) >= len(stored)
+		})
+		n.install(t, program)
+		http.DefaultClient.CloseIdleConnections() // they would reach the old process
+		n.restart(t)
+		for path, want := range stored {
+			if got, hit := n.fetch(t, path); got != want || !hit {
+				t.Errorf("to %s: %s gives response %d, want %d from the cache", program, path, got, want)
+			}
+		}
+	}
+}
+
 // startShortDrainNode starts a node with a short drain_timeout and a long restart_timeout. It aborts
 // requests soon after a stop, but not after a restart.
 func startShortDrainNode(t *testing.T) *node {
