@@ -47,6 +47,7 @@ func TestPullZone(t *testing.T) {
 	z := startPullZone(t)
 	t.Run("hit and purge", z.testHitAndPurge)
 	t.Run("requests", z.testRequests)
+	t.Run("bypass", z.testBypass)
 	t.Run("hotlinks", z.testHotlinks)
 	t.Run("browser", z.testBrowser)
 
@@ -205,6 +206,17 @@ func (z *pullZone) testRequests(t *testing.T) {
 		} {
 			z.send(t, c, "GET", "/assets"+up+"team/plan.txt").want(t, 400, ".*")
 		}
+	}
+}
+
+// The site sees a guest, so its cookie for the whole domain would replace a member's session.
+func (z *pullZone) testBypass(t *testing.T) {
+	z.shell(t, "edge bypass cdn.example.com --for 10m")
+	defer z.shell(t, "edge bypass cdn.example.com --end")
+	a := z.send(t, newClient(t, z.node, "h2"), "GET", "/assets/app.css")
+	a.want(t, 200, ".*fwd=bypass.*")
+	if cookie := a.Header.Get("Set-Cookie"); cookie != "" {
+		t.Errorf("got the cookie %q, want none", cookie)
 	}
 }
 
