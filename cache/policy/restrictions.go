@@ -40,7 +40,7 @@ func mentionedDirectives(fields []message.Field, name string) directives {
 			word, rest = nextWord(rest)
 			switch {
 			case strings.HasPrefix(rest, "=?0"): // false, in a structured field
-			case strings.EqualFold(word, "no-store-remote"):
+			case negates(word, rest, "store"), negates(word, rest, "store-remote"):
 				found.noStore = true
 			case strings.EqualFold(word, "max-age"), strings.EqualFold(word, "s-maxage"):
 				if seconds := leadingNumber(rest); seconds != "" {
@@ -48,6 +48,7 @@ func mentionedDirectives(fields []message.Field, name string) directives {
 				}
 			default:
 				found.set(word, "")
+				found.noCache = found.noCache || negates(word, rest, "cache")
 				rest = skipQuotedValue(rest)
 			}
 		}
@@ -55,7 +56,7 @@ func mentionedDirectives(fields []message.Field, name string) directives {
 	return found
 }
 
-// nextWord returns the first run of letters, hyphens and underscores, and the text after it.
+// nextWord returns the first run of letters, with any hyphens and underscores inside it, and the text after it.
 func nextWord(s string) (word, rest string) {
 	start := 0
 	for start < len(s) && !isWordCharacter(rune(s[start])) {
@@ -65,7 +66,19 @@ func nextWord(s string) (word, rest string) {
 	for end < len(s) && isWordCharacter(rune(s[end])) {
 		end++
 	}
-	return s[start:end], s[end:]
+	return strings.Trim(s[start:end], "-_"), s[end:]
+}
+
+// negates reports whether word is "no" and a verb, with or without the hyphen. rest is the text after word.
+func negates(word, rest, verb string) bool {
+	if len(word) < 2 || !strings.EqualFold(word[:2], "no") {
+		return false
+	}
+	if len(word) > 2 {
+		rest = word[2:]
+	}
+	next, _ := nextWord(rest)
+	return strings.EqualFold(next, verb)
 }
 
 func isWordCharacter(c rune) bool {
