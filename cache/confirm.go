@@ -2,14 +2,15 @@ package cache
 
 // confirm.go asks the origin whether a refusal concerns the resource or only the client; see withdraw.go.
 //
-// An origin refuses a crawler cheaply, but renders a page for each confirmation. So the refusals of one kind (host,
-// User-Agent and status) wait for one confirmation. If it succeeds, that kind is ignored for a while. If it is refused
-// too, as when a whole album has become private, the others are all sent.
+// An origin refuses a crawler cheaply, but renders a page for each confirmation. So the refusals of one kind wait for
+// one confirmation. If it succeeds, that kind is ignored for a while. If it is refused too, as when a whole album has
+// become private, more of them are sent at once.
 
 import (
 	"net/http"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/zeebo/xxh3"
@@ -28,42 +29,61 @@ const (
 	// confirmationWaitMax and confirmationQueueMax limit a confirmationQueue. Each of its members holds a fill.
 	confirmationWaitMax  = time.Minute
 	confirmationQueueMax = 1024
+	// turnsAfterRefusal is how many confirmations may follow one that was refused.
+	turnsAfterRefusal = 4
 	// confirmationAgent is the User-Agent of a confirmation. Firewalls refuse requests without one.
 	confirmationAgent = "edge-revalidation"
 	// confirmationClient is nobody's address (RFC 5737). Without one, some origins fail and others trust the request.
 	confirmationClient = "192.0.2.1:1"
 )
 
-// A confirmationQueue holds refusals of one kind. They take turns until a confirmation is refused.
+// A confirmationQueue holds refusals of one kind, at most one for each URL.
 type confirmationQueue struct {
-	kind     uint64
-	members  int           // guarded by Cache.mu
-	turn     chan struct{} // full during a member's turn
-	released chan struct{} // closed when the queue leaves Cache.confirmationQueues
+	urls  map[uint64]bool // guarded by Cache.mu
+	turns chan struct{}   // a member takes one to send its confirmation
+}
+
+func (q *confirmationQueue) addTurns(n int) {
+	for range n {
+		select {
+		case q.turns <- struct{}{}:
+		default: // there are enough for all members
+		}
+	}
+}
+
+// refusalKind hashes the host, the status, the User-Agent and the referring host. Without the last, refused hotlinks
+// would keep pausing the confirmations for all visitors with the same browser.
+func (f *fill) refusalKind() uint64 {
+	agent, _ := f.request.Field("user-agent")
+	referrer, _ := f.request.Field("referer")
+	_, referrer, _ = strings.Cut(referrer, "//")
+	referrer, _, _ = strings.Cut(referrer, "/")
+	return xxh3.HashStringSeed(f.request.Host+"\n"+agent+"\n"+referrer, uint64(f.fwdStatus))
 }
 
 // confirm asks the origin about p, which f's response has contradicted, and withdraws it if the origin does so again.
 func (f *fill) confirm(p *policy.Response) {
 	c, r := f.cache, f.confirmationRequest()
-	agent, _ := f.request.Field("user-agent")
-	kind := xxh3.HashStringSeed(r.Host+"\n"+agent, uint64(f.fwdStatus))
-	queue := c.joinConfirmationQueue(f.purgeNames.URL, kind)
+	url, kind := f.purgeNames.URL, f.refusalKind()
+	queue := c.joinConfirmationQueue(url, kind)
 	if queue == nil {
 		c.stats.ConfirmationsSkipped.Add(1)
 		return
 	}
-	refused := false
+	defer c.leaveConfirmationQueue(url, kind)
 	select {
-	case queue.turn <- struct{}{}:
-		refused = f.sendConfirmation(r, p, kind)
-		<-queue.turn
-	case <-queue.released:
-		f.sendConfirmation(r, p, kind)
+	case <-queue.turns:
+		refused := f.sendConfirmation(r, p, kind)
+		if refused {
+			queue.addTurns(turnsAfterRefusal)
+		} else {
+			queue.addTurns(1)
+		}
 	case <-time.After(confirmationWaitMax):
 		c.stats.ConfirmationsSkipped.Add(1)
 	case <-c.backgroundCtx.Done():
 	}
-	c.leaveConfirmationQueue(queue, refused)
 }
 
 // sendConfirmation sends r, unless that has become unnecessary, and reports whether the origin refused it.
@@ -94,7 +114,8 @@ func (f *fill) sendConfirmation(r *message.Request, p *policy.Response, kind uin
 	return false
 }
 
-// joinConfirmationQueue returns nil if no confirmation is due, or if the queue is full.
+// joinConfirmationQueue returns nil if no confirmation is due, or if it may not wait. Half of the fills are
+// kept for visitors, who get no stale page without one.
 func (c *Cache) joinConfirmationQueue(url, kind uint64) *confirmationQueue {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -103,24 +124,23 @@ func (c *Cache) joinConfirmationQueue(url, kind uint64) *confirmationQueue {
 	}
 	queue := c.confirmationQueues[kind]
 	if queue == nil {
-		queue = &confirmationQueue{kind: kind, turn: make(chan struct{}, 1), released: make(chan struct{})}
+		queue = &confirmationQueue{urls: map[uint64]bool{}, turns: make(chan struct{}, confirmationQueueMax)}
+		queue.addTurns(1)
 		c.confirmationQueues[kind] = queue
-	}
-	if queue.members == confirmationQueueMax {
+	} else if queue.urls[url] || len(queue.urls) == confirmationQueueMax || c.stats.Fills.Load() > c.fillsMax/2 {
 		return nil
 	}
-	queue.members++
+	queue.urls[url] = true
 	return queue
 }
 
-// leaveConfirmationQueue removes a member. If its confirmation was refused, the others stop waiting.
-func (c *Cache) leaveConfirmationQueue(queue *confirmationQueue, refused bool) {
+func (c *Cache) leaveConfirmationQueue(url, kind uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	queue.members--
-	if (refused || queue.members == 0) && c.confirmationQueues[queue.kind] == queue {
-		delete(c.confirmationQueues, queue.kind)
-		close(queue.released)
+	queue := c.confirmationQueues[kind]
+	delete(queue.urls, url)
+	if len(queue.urls) == 0 {
+		delete(c.confirmationQueues, kind)
 	}
 }
 

@@ -81,7 +81,7 @@ func TestPagesThatTurnPrivateAreWithdrawn(t *testing.T) {
 				return scriptedResponse([]byte(response))(r)
 			})
 			b.visitPages(20, firefox)
-			time.Sleep(3 * time.Second)
+			time.Sleep(4 * time.Second) // rounds of 1, 4 and 16, after the one that fails
 			if got := b.pagesInAnOutage(20); got != want {
 				t.Errorf("first confirmation %s: %d private pages in the outage, want %d", first, got, want)
 			}
@@ -105,6 +105,56 @@ func TestWaitingConfirmationsAreLimited(t *testing.T) {
 		skipped, queues := b.cache.stats.ConfirmationsSkipped.Load(), len(b.cache.confirmationQueues)
 		if skipped != pages-1 || queues != 0 {
 			t.Errorf("%d confirmations skipped and %d queues left, want %d and none", skipped, queues, pages-1)
+		}
+	})
+}
+
+func TestWaitingConfirmationsLeaveFillsForVisitors(t *testing.T) {
+	for fillsMax, want := range map[int64]int64{1000: 50, 40: 20} {
+		withFixture(t, func(t *testing.T, b *fixture) {
+			b.storeStalePages(50)
+			b.cache.fillsMax = fillsMax
+			b.setOrigin(behindFirewall("403\n\n", scriptedResponse([]byte("504\nX-Delay: 30s\n\n"))))
+			b.visitPages(50, crawler...)
+			b.visitPages(50, crawler...)
+			if got := b.cache.stats.Fills.Load(); got != want {
+				t.Errorf("%d of %d fills are in use, want %d", got, fillsMax, want)
+			}
+			if got := b.pagesInAnOutage(50); got != 50 {
+				t.Errorf("%d stale pages with %d fills, want all 50", got, fillsMax)
+			}
+		})
+	}
+}
+
+func TestOneDeletedPageCausesFewRenders(t *testing.T) {
+	withFixture(t, func(t *testing.T, b *fixture) {
+		b.storeStalePages(100)
+		var confirmations atomic.Int32
+		b.setOrigin(behindFirewall("403\n\n", func(r *http.Request) (*http.Response, error) {
+			if n := confirmations.Add(1); n == 1 {
+				return scriptedResponse([]byte("404\nX-Delay: 1s\n\n"))(r)
+			}
+			return scriptedResponse([]byte(pageWithStaleWindow + "X-Delay: 1s\n\n"))(r)
+		}))
+		b.visitPages(100, crawler...)
+		time.Sleep(time.Minute)
+		if got := confirmations.Load(); got != 1+turnsAfterRefusal {
+			t.Errorf("%d confirmations, want %d", got, 1+turnsAfterRefusal)
+		}
+	})
+}
+
+func TestRefusedHotlinksDelayNoWithdrawal(t *testing.T) {
+	withFixture(t, func(t *testing.T, b *fixture) {
+		b.storeStalePages(1)
+		b.setOrigin(behindFirewall("403\n\n", scriptedResponse([]byte(pageWithStaleWindow+"\n"))))
+		b.visitPages(1, firefox, message.Field{"referer", "https://forum.test/"})
+		time.Sleep(confirmationInterval)
+		b.setOrigin(scriptedResponse([]byte("403\n\n")))
+		b.visitPages(1, firefox, message.Field{"referer", "https://a.test/"})
+		if b.pagesInAnOutage(1) != 0 {
+			t.Error("the private page is served in the outage, want it withdrawn")
 		}
 	})
 }
