@@ -110,6 +110,14 @@ func errorf(kind Kind, format string, args ...any) *Error {
 	return &Error{Kind: kind, Err: fmt.Errorf(format, args...)}
 }
 
+// headerTimeoutError names the address that did not respond, unless conn is nil.
+func headerTimeoutError(limit time.Duration, conn net.Conn) *Error {
+	if conn == nil {
+		return errorf(KindResponseTimeout, "no response within %v", limit)
+	}
+	return errorf(KindResponseTimeout, "no response within %v from %v", limit, conn.RemoteAddr())
+}
+
 // markUnsent records in err that the endpoint has not received or processed the request.
 func markUnsent(err error) error {
 	if e := (*Error)(nil); errors.As(err, &e) {

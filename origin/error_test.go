@@ -243,6 +243,9 @@ func TestTimeouts(t *testing.T) {
 		_, err := f.do("GET", test.target, nil)
 		wantKind(t, name, err, test.kind)
 		wantErrors(t, f.stats(), test.kind)
+		if test.kind == KindResponseTimeout && !strings.Contains(fmt.Sprint(err), " from 127.0.0.1:") {
+			t.Errorf("%s: got %q, want the address in it", name, err)
+		}
 	}
 	// Requests may reach the origin after they have timed out.
 	eventually(t, "three requests arrive", func() bool { return hang.Total() == 3 })
