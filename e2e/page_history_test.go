@@ -34,6 +34,7 @@ func TestPageHistory(t *testing.T) {
 	p.signIn(v.operatorToken)
 	p.focusAndPressEnter("#ranges [href$='24h']")
 	p.await("$('#past-requests path.failed')?.getBBox().height > 10")
+	p.await("$('#past-requests svg').textContent.includes('last bar unfinished')")
 	p.awaitText("#past", "Origin dead is down")
 	p.awaitText("[aria-label=Events]", "Start of version")
 

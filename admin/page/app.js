@@ -372,6 +372,8 @@ function drawPastPlot(id, title, unit, format, layers) {
     chart.append(make("path", { class: c, d: `M${outline(above).join("L")}L${outline(below).reverse().join("L")}Z` }));
     below = above;
   }
+  // Every range ends now.
+  chart.append(upright("mark", x(n - 1)), label(x(n - 1) - 4, 6, "end", "last bar unfinished"));
   const hours = [1, 3, 6, 12, 24, 48, 96, 168].find((h) => x(h * 3600 / step) - plotLeft >= 56) ?? 1680, tick = new Date(pastTime(0));
   for (tick.setHours(0, 0, 0); tick < pastTime(n); tick.setHours(tick.getHours() + hours)) {
     const left = x(pastIndex(tick.toISOString()));
@@ -379,7 +381,8 @@ function drawPastPlot(id, title, unit, format, layers) {
   }
   if (cursor >= 0) chart.append(upright("cursor", x(cursor + .5)));
   const shown = cursor < 0 ? points : [points[cursor]];
-  show(id, make("figcaption", { "aria-live": cursor < 0 ? undefined : "polite" }, title, make("small", {}, cursor < 0 ? "on average" : period(pastTime(cursor), pastTime(cursor + 1))),
+  show(id, make("figcaption", { "aria-live": cursor < 0 ? undefined : "polite" }, title, make("small", {}, cursor < 0 ? "on average" :
+    some(", ", period(pastTime(cursor), pastTime(cursor + 1)), cursor === n - 1 && "unfinished")),
     span("keys", layers.map(([c, name, value]) => key(c, name + " ", make("b", {}, format(sum(shown.map(value)) / shown.length / step)))))), chart);
 }
 
