@@ -146,7 +146,8 @@ type StaticNode struct {
 
 // Probe configures the health checks of static nodes.
 type Probe struct {
-	// Type of health check: `tcp`, `http`, `https` or `off`. Default: tcp.
+	// Type of health check: `tcp`, `http`, `https` or `off`. In a cluster, `off` also disables the
+	// check of other members' public addresses. Default: tcp.
 	Kind string `yaml:"kind"`
 	// Port to check. Default: the node's port.
 	Port int `yaml:"port"`

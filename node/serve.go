@@ -66,7 +66,7 @@ func (n *node) run(ctx context.Context, cfg *config.Config, hangups <-chan os.Si
 	t.cluster.start(n.cache.Purges().Run, n.purges.Run, n.invalidations.Run, n.replicator.Run, n.runCluster, n.serveView, n.probeSelf)
 	t.stateWriters.start(n.sites.Run, n.certs.Run, n.preloader.Run, n.receiveInvalidations)
 	t.requestTasks.start(n.history.Run, n.watchCoverage)
-	t.cluster.start(n.history.WatchProblems, n.serveHistory)
+	t.cluster.start(n.history.WatchProblems, n.serveHistory, n.checkPublicAddresses)
 	commands := n.beginServing(hangups)
 	t.stateWriters.start(n.notifier.Run)
 	n.announceReady(cfg)
