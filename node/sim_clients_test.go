@@ -93,7 +93,7 @@ func (s *sim) crawl(r *rand.Rand) {
 	readArchive(simCrawler, simCrawlDelay)
 	s.locked(func() {
 		const took = simArchivePages * simCrawlDelay
-		const limit = int(1+took/simConfirmationPause)
+		const limit = int(1 + took/simConfirmationPause)
 		for from, renders := range s.archiveRenders {
 			s.check(oracleRefused, renders <= limit, nil, "%d renders for %v after %d requests in %v, want at most %d",
 				renders, from, simArchivePages, took, limit)
