@@ -247,6 +247,18 @@ class RunningNode(unittest.TestCase):
         self.assertEqual(outcome(OK, errors, maintenance=["shop.test"]), "kept")
         self.assertEqual(outcome(MAINTENANCE, errors, maintenance=["www.test"]), "undone")
 
+    def test_closed_address_and_removed_certificate_only_warn(self):
+        for source in ("reachability.go", "lost_certificates.go"):
+            text = (pathlib.Path(__file__).resolve().parents[2] / "node" / source).read_text()
+            kind = text.split('view.Critical, "')[1].split('"')[0]
+            problem = {"level": "critical", "what": kind.replace("NAME", "b"), "kind": kind, "nodes": ["a"]}
+
+            def status(new=problem):
+                return {"not_ready": [], "problems": [new] if self.config.read_text() == "new" else []}, ""
+
+            with mock.patch.object(node, "status", status):
+                self.assertEqual(self.outcome([OK], [OK]), "warned", kind)
+
     def test_summary_is_no_new_problem(self):
         self.assertEqual(node.critical({"problems": [{"level": "critical", "what": 'more like "origin NAME is down"', "omitted": 2}]}), set())
 
