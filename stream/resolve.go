@@ -13,7 +13,10 @@ import (
 	"time"
 )
 
-const resolveInterval = 10 * time.Second
+const (
+	resolveInterval    = 10 * time.Second
+	unresolvedInterval = 2 * time.Second // while an endpoint has no address
+)
 
 var errUnresolved = errors.New("the endpoint's name has not been resolved")
 
@@ -41,16 +44,18 @@ func (r *resolver) refresh() {
 	}
 }
 
-// resolveEndpoints refreshes the resolver until ctx ends. A name keeps its last address for as long as
+// resolveEndpoints refreshes the resolver until ctx ends. A name with a dot keeps its last address for as long as
 // lookups fail, because UDP may never show whether an address works.
 func (s *stream) resolveEndpoints(ctx context.Context) {
+	pause := resolveInterval
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-s.resolver.changed:
-		case <-time.After(resolveInterval):
+		case <-time.After(pause):
 		}
+		pause = resolveInterval
 		if len(s.settings.Load().UDP) == 0 {
 			continue
 		}
@@ -59,12 +64,24 @@ func (s *stream) resolveEndpoints(ctx context.Context) {
 			address, err := s.resolve(ctx, e.Address)
 			if err != nil && ctx.Err() == nil {
 				s.warn("stream: cannot resolve an endpoint", "endpoint", e.Address, "err", err)
-				address, _ = s.resolver.lookup(e.Address)
+				address = s.heldAddress(e.Address)
+			}
+			if !address.IsValid() {
+				pause = unresolvedInterval
 			}
 			known[e.Address] = address
 		}
 		s.resolver.addresses.Store(&known)
 	}
+}
+
+// heldAddress returns the address to use after a failed lookup, if there is one.
+func (s *stream) heldAddress(endpoint string) netip.AddrPort {
+	address, err := s.resolver.lookup(endpoint)
+	if err != nil || !s.pool.Name(endpoint).Hold() {
+		return netip.AddrPort{}
+	}
+	return address
 }
 
 // resolve returns the lowest address of host:port, which is IPv4 if there is one.
