@@ -211,6 +211,17 @@ func TestConnectKind(t *testing.T) {
 	}
 }
 
+func TestH2ConnectTimeoutNamesTheAddress(t *testing.T) {
+	quiet := silentOrigin(t)
+	url := strings.Replace(quiet.URL, "http://127.0.0.1", "https://localhost", 1)
+	f := newFixture(t, Config{URL: url, Protocol: "h2", DialTimeout: 500 * time.Millisecond})
+	_, err := f.do("GET", "/", nil)
+	wantKind(t, "a silent origin", err, KindConnectTimeout)
+	if address := strings.TrimPrefix(quiet.URL, "http://"); !strings.Contains(fmt.Sprint(err), address) {
+		t.Errorf("got %q, want %s in it", err, address)
+	}
+}
+
 func TestClientCertificateRefused(t *testing.T) {
 	server := httptest.NewUnstartedServer(http.NotFoundHandler())
 	server.StartTLS()
