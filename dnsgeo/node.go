@@ -43,7 +43,6 @@ type Node struct {
 const (
 	ExcludedDead       = "dead"
 	ExcludedDraining   = "draining"
-	ExcludedFenced     = "fenced"
 	ExcludedJoining    = "joining"
 	ExcludedByOperator = "taken out"
 	ExcludedUnhealthy  = "unhealthy"

@@ -117,7 +117,7 @@ func TestPick(t *testing.T) {
 		{"preferred in order", name(nil), excluded(ExcludedDead, "nrt"), prefer(paris(), "nrt", "iad"), "iad-1 iad-2"},
 		{"one node dead", name(nil), excluded(ExcludedDead, "fra-1"), paris(), "fra-2"},
 		{"one node draining", name(nil), excluded(ExcludedDraining, "fra-2"), paris(), "fra-1"},
-		{"a site fenced", name(nil), excluded(ExcludedFenced, "fra"), paris(), "iad-1 iad-2"},
+		{"a site that is joining", name(nil), excluded(ExcludedJoining, "fra"), paris(), "iad-1 iad-2"},
 		{"a site taken out", name(nil), excluded(ExcludedByOperator, "fra", "iad"), paris(), "nrt-1 nrt-2"},
 		{"filled from the next site", name(func(d *dynamicName) { d.sitesPerAnswer = 2 }), excluded(ExcludedDead, "fra-1"), paris(), "fra-2 iad-1"},
 		{"all of two sites", name(func(d *dynamicName) { d.sitesPerAnswer, d.nodesPerAnswer = 2, 4 }), threeSites(), paris(), "fra-1 fra-2 iad-1 iad-2"},

@@ -39,7 +39,7 @@ func mountTmpfs(t *testing.T, dir string) {
 }
 
 // A reachable node that cannot write purges to its log is fenced, because it knows that it has missed
-// some. All DNS servers drop it from their answers until it has caught up.
+// some. All DNS servers drop it from their answers after leave.lag, until it has caught up.
 func TestDNSFenced(t *testing.T) {
 	full(t)
 	var log string
@@ -70,7 +70,7 @@ func TestDNSFenced(t *testing.T) {
 			break
 		}
 	}
-	p.awaitAnswers(t, "clients of a fenced site are sent to the next", [3]string{fra, iad, fra})
+	p.awaitAnswers(t, "clients of a site that stays behind are sent to the next", [3]string{fra, iad, fra})
 	// The node notices the gap when it first compares logs with a peer, or later by gossip.
 	reason := regexp.MustCompile(`(has purges that this node missed|this node has missed purges), and cannot write to the disk of ` +
 		regexp.QuoteMeta(log) + `: .*no space left on device`)
