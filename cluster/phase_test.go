@@ -80,3 +80,34 @@ func TestRestartedNodeHasTimeForItsFirstHeartbeat(t *testing.T) {
 		}
 	})
 }
+
+// A node's last heartbeat says that it is leaving. Gossip then says that it serves, and removes it.
+func TestLastHeartbeatCountsOnlyForItsProcess(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(a *testNode, gossiped *Member)
+		want   Status
+	}{
+		"the gossip is late":   {func(*testNode, *Member) {}, Left},
+		"it has restarted":     {func(_ *testNode, m *Member) { m.BootCount++ }, Dead},
+		"it has an empty disk": {func(_ *testNode, m *Member) { m.processID++ }, Dead},
+		// The process ID looks unchanged if a peer has reported the new one first.
+		"it has left and returned": {func(a *testNode, _ *Member) { a.markDeadOrLeft("b") }, Dead},
+	} {
+		runInSynctest(t, func(t *testing.T) {
+			a, b, _ := startThreeNodes(t, newMemNetwork(), nil)
+			gossiped, at := b.Self(), b.Address()
+			gossiped.Phase = Serving
+			b.SetPhase(leaving)
+			time.Sleep(2 * time.Second)
+			b.kill()
+			time.Sleep(time.Millisecond)
+			c.change(a, &gossiped)
+			meta := metaOf(&gossiped).encode()
+			a.markAlive(&memberlist.Node{Name: "b", Addr: at.Addr().AsSlice(), Port: at.Port(), Meta: meta})
+			a.markDeadOrLeft("b")
+			if got := a.member("b").Status; got != c.want {
+				t.Errorf("%s: the node is %v, want %v", name, got, c.want)
+			}
+		})
+	}
+}
