@@ -21,6 +21,7 @@ type fakeCluster struct {
 	isolated       map[string]bool       // nodes that can neither send nor receive
 	full           string                // name of a node that reports a full backlog
 	left           string                // name of a node that has left
+	gone           string                // name of a node that knows that it was declared gone
 	firstRelease   string                // name of a node that runs the first release
 	delay          time.Duration         // how long each message travels
 	bytesPerSecond int                   // at which a node receives; 0 for no limit
@@ -44,7 +45,7 @@ type meshMessage struct {
 func (n *fakeMesh) Peers() []Peer {
 	n.cluster.mu.Lock()
 	defer n.cluster.mu.Unlock()
-	all := []Peer{{Name: n.name, Self: true}}
+	all := []Peer{{Name: n.name, Self: true, Gone: n.name == n.cluster.gone}}
 	for name := range n.cluster.nodes {
 		if name != n.name {
 			up := !n.cluster.isolated[name] && !n.cluster.isolated[n.name]

@@ -158,6 +158,20 @@ func TestReceiptNamesTheNodesThatHaveLeft(t *testing.T) {
 	})
 }
 
+func TestGoneNodeNamesTheRemedy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := startReplicator(t, &fakeCluster{nodes: map[string]*fakeMesh{}, gone: "fra-2"}, "fra-2", newMemFS(1))
+		defer n.stop()
+		const want = "edge nodes in fra-2"
+		if err := n.replicator.Release(); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("the release returns %v, want an error with %q", err, want)
+		}
+		if fenced, reason, _ := n.replicator.FenceState(); !fenced || !strings.Contains(reason, want) {
+			t.Errorf("fenced: %v, because %q; want a fence with %q", fenced, reason, want)
+		}
+	})
+}
+
 func TestRoutineRestartsNeedNoOperator(t *testing.T) {
 	s := newWarmSim(t, 4)
 	s.stopCleanly(3)

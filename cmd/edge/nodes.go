@@ -120,7 +120,9 @@ type nodesInCmd struct {
 
 // Help implements kong.HelpProvider.
 func (c *nodesInCmd) Help() string {
-	return `Example:
+	return `This also undoes edge nodes gone, but only for a node that is running. A stopped node stays gone, so start it first.
+
+Example:
 
   edge nodes in fra`
 }
@@ -135,7 +137,7 @@ type nodesGoneCmd struct {
 
 // Help implements kong.HelpProvider.
 func (c *nodesGoneCmd) Help() string {
-	return `Purges complete without this node. If it returns, it does not use its old cache until it has caught up on purges.
+	return `Purges complete without this node. If it returns, it stays out of DNS, ignores its old cache, and gets no publishes or certificates until you run edge nodes in. Also remove it from cluster.seeds.
 
 Example:
 

@@ -12,7 +12,7 @@ type releaseFenceCmd struct {
 
 // Help implements kong.HelpProvider.
 func (c *releaseFenceCmd) Help() string {
-	return `A node that starts, reconnects or misses purges is fenced: it ignores its old cache until it has caught up with its peers (edge status shows why). This command lifts the fence. If the node knows that it missed purges, it purges its entire cache. Otherwise it uses its cache again, which may include content that was purged elsewhere.
+	return `A node that starts, reconnects or misses purges is fenced: it ignores its old cache until it has caught up with its peers (edge status shows why). This command lifts the fence. If the node knows that it missed purges, it purges its entire cache. Otherwise it uses its cache again, which may include content that was purged elsewhere. A node that was declared gone refuses: it needs edge nodes in.
 
 Examples:
 
