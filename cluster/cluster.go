@@ -193,6 +193,7 @@ func (c *Cluster) Load() {
 	known, err := readPeers(c.cfg.Dir)
 	if err != nil {
 		c.log.Warn("cannot read the saved list of nodes: joining through the seeds only", "err", err)
+		c.discovery.lostMembers = len(c.cfg.Seeds) > 0
 	}
 	for _, m := range known {
 		if m.Name != c.cfg.Name {

@@ -59,6 +59,7 @@ func TestDepartedNodesArePruned(t *testing.T) {
 	runInSynctest(t, func(t *testing.T) {
 		e := newMemNetwork()
 		a := startNode(t, e, config(t, 1), Hooks{}, nil)
+		a.SetPhase(Serving)
 		for i := 2; i <= 6; i++ {
 			n := startNode(t, e, config(t, i), Hooks{}, nil)
 			waitFor(t, 20*time.Second, "linked", func() bool { return a.member(n.cfg.Name).StreamUp })

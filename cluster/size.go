@@ -99,12 +99,18 @@ func (c *Cluster) pruneDeparted(now time.Time) {
 	}
 	facts = append(facts, c.facts.All(KindOut)...)
 	c.mu.Lock()
+	alone := c.gossiper.aliveCount.Load() <= 1
+	if alone && len(gone) > len(c.goneNodes) {
+		wakeUp(c.rejoinNow) // this may be the last node now
+	}
 	c.goneNodes = gone
 	for name, m := range c.members {
 		if m.LeftUnconfirmed && c.self.Phase == Serving {
 			m.LeftUnconfirmed, c.membersChanged = false, true
 		}
-		if c.hasDeparted(m) && now.Sub(m.StatusChangedAt) > departedTTL {
+		// Time alone must not make this the last node: the others may have continued without it.
+		awaited := alone && m.LeftUnconfirmed && !gone[name]
+		if c.hasDeparted(m) && !awaited && now.Sub(m.StatusChangedAt) > departedTTL {
 			delete(c.members, name)
 			c.membersChanged = true
 		}

@@ -6,7 +6,7 @@ import (
 )
 
 func (s *sim) updateMembers(n *simNode) {
-	all := []Peer{{Name: n.name, Self: true, Gone: n.name == s.goneNodeName}}
+	all := []Peer{{Name: n.name, Self: true, Gone: s.isGone(n, n)}}
 	for _, other := range s.nodes {
 		if other != n && n.members[other.name] {
 			d := n.departures[other.name]
@@ -14,10 +14,20 @@ func (s *sim) updateMembers(n *simNode) {
 				d.unconfirmed = false
 				n.departures[other.name] = d
 			}
-			all = append(all, Peer{Name: other.name, Left: d.left, LeftUnconfirmed: d.unconfirmed, Gone: other.name == s.goneNodeName, Alive: n.reachable[other.name], Reachable: n.reachable[other.name], SupportsComparison: !n.oldRelease && !other.oldRelease})
+			all = append(all, Peer{Name: other.name, Left: d.left, LeftUnconfirmed: d.unconfirmed, Gone: s.isGone(n, other), Alive: n.reachable[other.name], Reachable: n.reachable[other.name], SupportsComparison: !n.oldRelease && !other.oldRelease})
 		}
 	}
 	s.step(n, event{kind: evPeers, peers: all, ok: n.discoveringPeers})
+}
+
+// simVerdict is a replicated edge nodes gone or in. The later one wins.
+type simVerdict struct {
+	at   int // sim.contentClock time
+	gone bool
+}
+
+func (s *sim) isGone(viewer, n *simNode) bool {
+	return n.name == s.goneNodeName || viewer.verdicts[n.name].gone
 }
 
 // simDeparture says whether one process of a member has left.
@@ -77,6 +87,11 @@ func (s *sim) spreadDepartures() {
 				if s.connected(from, to) && to.reachable[from.name] {
 					for name, news := range from.departures {
 						to.hear(name, news)
+					}
+					for name, verdict := range from.verdicts {
+						if verdict.at > to.verdicts[name].at {
+							to.verdicts[name] = verdict
+						}
 					}
 				}
 			}
@@ -150,6 +165,10 @@ func (s *sim) recordGuaranteeForAll(by *simNode, p *simPurge, departed map[strin
 				continue
 			} else if departed[name] && n.up {
 				covered.createdAt = min(p.createdAt, n.startedAt)
+			}
+			if s.turnover != nil && departed[name] {
+				s.turnover.promise(name, p, covered.createdAt)
+				continue
 			}
 			s.recordPurgeGuarantee(name, &covered)
 		}

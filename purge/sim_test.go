@@ -31,6 +31,7 @@ type simNode struct {
 	reachable              map[string]bool
 	members                map[string]bool         // kept across restarts
 	departures             map[string]simDeparture // the latest news of each member; kept across restarts
+	verdicts               map[string]simVerdict   // the latest edge nodes gone or in for each member
 	startedAt              int                     // sim.contentClock time
 	discoveringPeers       bool                    // the node has not received a member list yet
 	batch                  []*pendingPurge
@@ -113,6 +114,7 @@ type sim struct {
 	sharing                                simSharing
 	stopsCleanly                           bool // a node has left, so nodes gossip about departures
 	receiptsWithLeftCount                  int
+	turnover                               *simTurnover // nil unless machines are lost and replaced
 }
 
 var simEpoch = time.Unix(1_800_000_000, 0)
@@ -122,14 +124,25 @@ func newSim(t testing.TB, seed uint64, nodes int) *sim {
 		byEntryID: map[EntryID]*simPurge{}, guaranteedPurgeTimes: map[string]*[simURLs]int{}, delay: 5 * time.Millisecond, jitter: 30 * time.Millisecond,
 		streamLoss: 0.01, dropRate: 0.01, gossipLoss: 0.1, tickInterval: 100 * time.Millisecond, cfg: defaultReplicationConfig}
 	s.cfg.omitRetiredLogAfter, s.cfg.evictionGracePeriod = 24*24*time.Hour, 2500*time.Millisecond // two days are skipped per second
-	for i := range nodes {
-		n := &simNode{name: fmt.Sprintf("n%02d", i), fsys: newMemFS(s.rng.Uint64()), disk: &simDisk{}, reachable: map[string]bool{}, reportedPositions: map[Incarnation]uint64{}, reportedCatchUpTargets: map[Incarnation]uint64{}, evictedLogs: map[Incarnation]uint64{}}
-		s.nodes, s.byName[n.name], s.guaranteedPurgeTimes[n.name] = append(s.nodes, n), n, &[simURLs]int{}
+	for range nodes {
+		s.addNode()
 	}
 	for _, n := range s.nodes {
 		s.start(n)
 	}
 	return s
+}
+
+// addNode adds a stopped node with an empty disk.
+func (s *sim) addNode() *simNode {
+	n := &simNode{
+		name: fmt.Sprintf("n%02d", len(s.nodes)), fsys: newMemFS(s.rng.Uint64()), disk: &simDisk{},
+		reachable: map[string]bool{}, reportedPositions: map[Incarnation]uint64{},
+		reportedCatchUpTargets: map[Incarnation]uint64{}, evictedLogs: map[Incarnation]uint64{},
+	}
+	s.nodes = append(s.nodes, n)
+	s.byName[n.name], s.guaranteedPurgeTimes[n.name] = n, &[simURLs]int{}
+	return n
 }
 
 func (s *sim) after(d time.Duration, do func()) {
@@ -191,6 +204,7 @@ func (s *sim) startProcess(n *simNode, caughtUp bool) {
 	n.reachable, n.discoveringPeers = map[string]bool{}, !s.standalone
 	if l.Fresh() {
 		n.members, n.departures = map[string]bool{n.name: true}, map[string]simDeparture{}
+		n.verdicts = map[string]simVerdict{}
 	}
 	s.contentClock++
 	n.startedAt, n.departures[n.name] = s.contentClock, simDeparture{startCount: n.startCount}
@@ -263,6 +277,9 @@ func (s *sim) step(n *simNode, ev event) {
 		return
 	}
 	wall := s.wallClock(n).UnixMilli()
+	if s.turnover != nil && n.waitsForPeers() {
+		defer s.turnover.judgeEndOfWait(n)
+	}
 	for _, a := range n.machine.step(simEpoch.Add(s.now), wall, ev) {
 		s.perform(n, a)
 	}
@@ -519,13 +536,15 @@ func (s *sim) checkReceipts(n *simNode) {
 			if !n.machine.isAppliedOrInFlight(p.source) {
 				continue
 			}
-			converged, departed := true, map[string]bool{}
+			// A node has no receipt for an entry that is still in flight, and may fail to write it.
+			converged := s.turnover == nil || n.machine.logs[p.source.Log].has(p.source.Number)
+			departed := map[string]bool{}
 			for _, state := range n.machine.peerStates(p.source, p.wallTime) {
 				switch state.state {
 				case Applied, Fenced:
 					s.recordPurgeGuarantee(state.name, p)
 					s.listedNodeCount++
-				case left:
+				case left, Gone:
 					departed[state.name] = true
 				default:
 					converged = false

@@ -22,12 +22,27 @@ func (m *machine) awaitedPeers() (names []string) {
 	return names
 }
 
+// isLastNode reports whether this node has stopped looking for peers, and all that it knows were declared
+// gone. It is not enough that they have left: they may have returned, and confirmed purges without it.
+func (m *machine) isLastNode() bool {
+	for _, p := range m.peers {
+		if !p.Gone || (p.Reachable && !p.positionsCompared) {
+			return false
+		}
+	}
+	return !m.discoveringPeers
+}
+
 // updateSynced records the known entries as soon as they include all converged purges, and sets synced
 // when they are applied.
 func (m *machine) updateSynced() {
 	if m.syncTargets == nil {
 		// A new node without seeds knows no members until it meets a peer.
-		if m.startedEmpty || !m.comparedWithAll() || !m.comparedWithSynced && len(m.awaitedPeers()) > 0 {
+		if m.startedEmpty {
+			return
+		}
+		heardEnough := m.comparedWithAll() && (m.comparedWithSynced || len(m.awaitedPeers()) == 0)
+		if !heardEnough && !m.isLastNode() {
 			return
 		}
 		m.syncTargets = map[Incarnation]uint64{}
@@ -64,6 +79,8 @@ func (m *machine) describeFence() string {
 	}
 	names := m.awaitedPeers()
 	switch {
+	case len(names) == 0 && m.hasNoOtherMembers():
+		return m.fenceReason + "; if no peer will return, " + m.describeLastNodeRemedy() + ", or run edge nodes release"
 	case len(names) == 0:
 		return m.fenceReason + "; if no peer will return, run edge nodes release"
 	case len(names) == 1 && m.comparedWithAll():
@@ -72,6 +89,16 @@ func (m *machine) describeFence() string {
 		names = append(names[:awaitedNamesMax], fmt.Sprintf("%d more", len(names)-awaitedNamesMax))
 	}
 	return fmt.Sprintf("this node may lack purges from %s: start the missing nodes, or lift the fence with edge nodes release", strings.Join(names, ", "))
+}
+
+// describeLastNodeRemedy returns the next step that makes isLastNode true.
+func (m *machine) describeLastNodeRemedy() string {
+	for _, p := range m.sortedPeers() {
+		if !p.Gone {
+			return "run edge nodes gone " + p.Name
+		}
+	}
+	return "remove the other nodes from cluster.seeds and reload"
 }
 
 const awaitedNamesMax = 3
