@@ -151,6 +151,13 @@ func (m *machine) membershipIncomplete() bool {
 	return m.discoveringPeers
 }
 
+// followsGap reports whether this node has an entry but lacks an earlier one. Its position then omits the
+// entry, so a returning node would not learn of it here, and this node must not report convergence.
+func (m *machine) followsGap(id EntryID) bool {
+	t := m.logs[id.Log]
+	return t != nil && t.has(id.Number) && id.Number > t.number
+}
+
 // nodeState is the state of a purge on a peer, and when that state began by the peer's clock.
 type nodeState struct {
 	name  string

@@ -550,7 +550,7 @@ func (s *sim) checkReceipts(n *simNode) {
 					converged = false
 				}
 			}
-			if converged && !n.machine.membershipIncomplete() {
+			if converged && !n.machine.membershipIncomplete() && !n.machine.followsGap(p.source) {
 				s.convergedReceiptCount++
 				s.recordGuaranteeForAll(n, p, departed)
 			}

@@ -158,6 +158,23 @@ func TestReceiptNamesTheNodesThatHaveLeft(t *testing.T) {
 	})
 }
 
+func TestReceiptWaitsForEarlierEntries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := startReplicator(t, &fakeCluster{nodes: map[string]*fakeMesh{}}, "n", newMemFS(1))
+		defer n.stop()
+		first, second := EntryID{Incarnation{1}, 1}, EntryID{Incarnation{1}, 2}
+		for _, id := range []EntryID{second, first} {
+			n.replicator.enqueue(event{kind: evApplied, ids: []EntryID{id}}, 0)
+			synctest.Wait()
+			r := Receipt{Entry: EntryAt{EntryID: second}}
+			n.replicator.addPeerStates(&r)
+			if want := id == first; r.Converged != want {
+				t.Errorf("after entry %d, the second has converged: %v, want %v", id.Number, r.Converged, want)
+			}
+		}
+	})
+}
+
 func TestGoneNodeNamesTheRemedy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startReplicator(t, &fakeCluster{nodes: map[string]*fakeMesh{}, gone: "fra-2"}, "fra-2", newMemFS(1))
