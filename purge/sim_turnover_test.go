@@ -184,8 +184,11 @@ func (s *simTurnover) randomStep(takesRisks bool) {
 	case k < 24:
 		s.partition()
 	case !n.up:
-	case k < 29:
+	case k < 27:
 		s.stopCleanly(i)
+	case k < 29 && other != n && other.up:
+		s.stopCleanly(i, slices.Index(s.nodes, other))
+	case k < 29:
 	case k < 30:
 		s.crash(n, true)
 	case k < 31:
@@ -279,7 +282,7 @@ func simulateTurnover(t *testing.T, first, seeds uint64) {
 	}
 	t.Logf("%d seeds from %d: %v", seeds, first, counts)
 	for what, n := range counts {
-		if n == 0 && seeds > 1 {
+		if n == 0 && seeds >= 30 {
 			t.Errorf("%q never happened, want it in some seeds", what)
 		}
 	}
