@@ -32,3 +32,29 @@ func TestOnlyMissedPurgesMoveTheFence(t *testing.T) {
 		s.check("each purge that stays missing moves it", n.cache.fenceOrder > fence)
 	}
 }
+
+func TestOperatorLiftsNoFenceBeforeAnnouncedPurgesArrive(t *testing.T) {
+	for _, command := range []string{"release", "in"} {
+		s := newWarmSim(t, 3)
+		n := s.nodes[1]
+		if command == "in" {
+			s.declareGone(n.name)
+		} else {
+			s.crashNodes(0, 1, 2)
+			s.startNodes(0, 1)
+		}
+		s.run(s.now + 6*time.Second)
+		n.fsys.fault = func(string, string) error { return syscall.EIO }
+		s.mustPurge(0)
+		s.run(s.now + 1500*time.Millisecond)
+		if command == "in" {
+			s.declareGone("")
+		} else {
+			s.step(n, event{kind: evReleaseFence})
+		}
+		s.check(command+" waits for the purge", s.allFenced(1))
+		n.fsys.fault = nil
+		s.runChecked(2 * time.Second)
+		s.check(command+" then lifts the fence, and keeps the cache", !s.allFenced(1) && len(n.fullPurges) == 0)
+	}
+}

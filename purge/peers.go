@@ -110,6 +110,9 @@ func (m *machine) updatePeers(all []Peer) {
 	var arrived []*peer
 	for _, member := range all {
 		if member.Self {
+			if m.selfDeclaredGone && !member.Gone {
+				m.setCatchUpTargets() // purges in flight may have converged without this node
+			}
 			m.selfDeclaredGone = member.Gone
 			continue
 		}
