@@ -49,6 +49,9 @@ func TestOnlyTheLastNodeStopsSearching(t *testing.T) {
 				if c.seed != "" {
 					cfg.Seeds = []string{"10.0.0.1", c.seed}
 				}
+				if c.down > 0 {
+					cfg.Seeds = nil // a node with seeds forgets nobody while it is alone
+				}
 				if c.damaged {
 					os.WriteFile(filepath.Join(cfg.Dir, peersFile), []byte("[{"), 0o600)
 				}
@@ -77,6 +80,27 @@ func TestGoneEndsTheSearchAtOnce(t *testing.T) {
 		a.Facts().Set(KindGone, "b", nil, time.Time{})
 		waitFor(t, time.Second, "the search ends", func() bool { return !a.Searching() })
 	})
+}
+
+func TestLoneNodeWithSeedsRemembersDepartures(t *testing.T) {
+	for _, gone := range []bool{false, true} {
+		runInSynctest(t, func(t *testing.T) {
+			e := newMemNetwork()
+			a, b := startServingPair(t, e)
+			b.stop()
+			if gone {
+				a.Facts().Set(KindGone, "b", nil, time.Time{})
+			}
+			time.Sleep(time.Second)
+			a.stop()
+			time.Sleep(2 * departedTTL)
+			a = startNode(t, e, a.cfg, Hooks{}, nil)
+			time.Sleep(10 * time.Second)
+			if got := len(a.Members()); got != 2 {
+				t.Errorf("gone %v: %d members, want 2", gone, got)
+			}
+		})
+	}
 }
 
 func startServingPair(t *testing.T, e *memNetwork) (a, b *testNode) {

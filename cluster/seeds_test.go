@@ -72,17 +72,20 @@ func TestDepartedNodesArePruned(t *testing.T) {
 			t.Errorf("%d dials and %d streams are kept", len(a.peers.dials), len(a.peers.streams))
 		}
 		a.peers.mu.Unlock()
+		peer := startNode(t, e, config(t, 7), Hooks{}, nil) // a node with seeds forgets nobody while it is alone
+		waitFor(t, 20*time.Second, "linked", func() bool { return allConnected(a, peer) })
+		time.Sleep(10 * time.Second)
 		a.mu.Lock()
 		for _, m := range a.members {
 			m.StatusChangedAt = m.StatusChangedAt.Add(-departedTTL)
 		}
 		a.mu.Unlock()
 		time.Sleep(3 * time.Second)
-		if n := len(a.Members()); n != 1 {
-			t.Errorf("%d members are known after three days", n)
+		if n := len(a.Members()); n != 2 {
+			t.Errorf("%d members are known after three days, want the 2 that run", n)
 		}
-		if known, err := readPeers(a.cfg.Dir); err != nil || len(known) != 0 {
-			t.Errorf("%d are in the file, %v", len(known), err)
+		if known, err := readPeers(a.cfg.Dir); err != nil || len(known) != 1 {
+			t.Errorf("%d are in the file, want 1: %v", len(known), err)
 		}
 		a.stop()
 	})

@@ -108,9 +108,9 @@ func (c *Cluster) pruneDeparted(now time.Time) {
 		if m.LeftUnconfirmed && c.self.Phase == Serving {
 			m.LeftUnconfirmed, c.membersChanged = false, true
 		}
-		// Time alone must not make this the last node: the others may have continued without it.
-		awaited := alone && m.LeftUnconfirmed && !gone[name]
-		if c.hasDeparted(m) && !awaited && now.Sub(m.StatusChangedAt) > departedTTL {
+		// Time must not decide whether this is the last node: the others may have continued without it.
+		needed := alone && (len(c.cfg.Seeds) > 0 || (m.LeftUnconfirmed && !gone[name]))
+		if c.hasDeparted(m) && !needed && now.Sub(m.StatusChangedAt) > departedTTL {
 			delete(c.members, name)
 			c.membersChanged = true
 		}

@@ -40,3 +40,18 @@ func TestNodeWhosePeersHaveOnlyLeftStaysFenced(t *testing.T) {
 	s.runChecked(10 * time.Second)
 	s.check("the fence stays", s.allFenced(0))
 }
+
+func TestNodeThatLostItsMembersStaysFenced(t *testing.T) {
+	s := newWarmSim(t, 2)
+	first := s.nodes[0]
+	s.stopCleanly(0)
+	s.purgeAlone(1)
+	s.stopCleanly(1)
+	s.start(first)
+	delete(first.members, s.nodes[1].name)
+	first.discoveringPeers = false // it is its own seed
+	s.updateMembers(first)
+	s.runChecked(10 * time.Second)
+	s.check("the fence stays", s.allFenced(0))
+	s.wantFenceReason(0, "remove cluster.seeds")
+}

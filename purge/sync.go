@@ -24,13 +24,14 @@ func (m *machine) awaitedPeers() (names []string) {
 
 // isLastNode reports whether this node has stopped looking for peers, and all that it knows were declared
 // gone. It is not enough that they have left: they may have returned, and confirmed purges without it.
+// Nor is it enough to know none: the node may have lost its list of members.
 func (m *machine) isLastNode() bool {
 	for _, p := range m.peers {
 		if !p.Gone || (p.Reachable && !p.positionsCompared) {
 			return false
 		}
 	}
-	return !m.discoveringPeers
+	return len(m.peers) > 0 && !m.discoveringPeers
 }
 
 // updateSynced records the known entries as soon as they include all converged purges, and sets synced
@@ -91,8 +92,11 @@ func (m *machine) describeFence() string {
 	return fmt.Sprintf("this node may lack purges from %s: start the missing nodes, or lift the fence with edge nodes release", strings.Join(names, ", "))
 }
 
-// describeLastNodeRemedy returns the next step that makes isLastNode true.
+// describeLastNodeRemedy returns the next step that lets this node start without peers.
 func (m *machine) describeLastNodeRemedy() string {
+	if len(m.peers) == 0 {
+		return "remove cluster.seeds and restart"
+	}
 	for _, p := range m.sortedPeers() {
 		if !p.Gone {
 			return "run edge nodes gone " + p.Name
