@@ -64,7 +64,7 @@ var blockGuides = map[string]string{
 	"dns.leave":                "dns.md#failover",
 	"dns.nodes":                "dns.md",
 	"dns.probe":                "dns.md#failover",
-	"dns.limits":               "dns.md#protocol-support",
+	"dns.limits":               "dns.md",
 	"dns.response_limits":      "dnssec.md#response-limits",
 	"dns.cookies":              "dnssec.md#cookies",
 	"dns.query_log":            "dns.md#edns-client-subnet-and-privacy",
@@ -85,10 +85,15 @@ origins:
   web:
     url: http://app.internal
 `
-	exampleNameServer = exampleSite + `dns:
+	exampleNameServer = exampleSite + `node: fra-1
+cluster:
+  listen: 192.0.2.1:7946
+  secrets: ["${CLUSTER_SECRET}"]
+  site: fra
+  place: {lat: 50.0, lon: 8.6}
+dns:
   listen: [":53"]
   zones: [{name: cdn.example.com, name_servers: [ns1.example.com], dynamic: [{name: www}]}]
-  nodes: [{name: fra-1, site: fra, place: "50.0,8.6", addresses: [192.0.2.1]}]
 `
 )
 
@@ -96,7 +101,8 @@ origins:
 var blockConfigurations = map[string]string{
 	"store.memory":          exampleSite + "store:\n  memory: {bytes: 2GiB}\n",
 	"origins.NAME.discover": exampleSite + "    discover: {name: _http._tcp.app.internal, type: srv}\n",
-	"origins.NAME.retries":  exampleSite + "    retries: {max: 1, statuses: [502, 503]} # once, and not after a 504\n",
+	"origins.NAME.retries": exampleSite + "    discover: {name: app.internal} # several endpoints\n" +
+		"    retries: {max: 1, statuses: [502, 503]} # once, and not after a 504\n",
 	"origins.NAME.hedging": exampleSite + "    discover: {name: app.internal} # several endpoints\n" +
 		"    hedging: {enabled: true, delay_min: 50ms}\n",
 	"dns.leave":           exampleNameServer + "  leave: {load: 75, return: 55} # shed clients earlier\n",

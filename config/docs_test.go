@@ -372,7 +372,8 @@ func TestReferenceExamples(t *testing.T) {
 		t.Fatalf("%d examples", len(blocks))
 	}
 	for _, block := range blocks {
-		_, err := Parse("edge.yaml", []byte(block[1]), environment("ORIGIN=http://127.0.0.1:9000\nAPI_KEY=k"))
+		env := environment("ORIGIN=http://127.0.0.1:9000\nAPI_KEY=k\nCLUSTER_SECRET=0123456789abcdef")
+		_, err := Parse("edge.yaml", []byte(block[1]), env)
 		if want := strings.TrimSpace(block[2]); err == nil && want != "" || err != nil && err.Error() != want {
 			t.Errorf("%s\n%v, want %s", block[1], err, want)
 		}
