@@ -43,8 +43,9 @@ func (r *result) plot() string {
 		for column, cost := range row.Cost {
 			y := top + column*plotBarHeight
 			length := int(cost * scale)
-			fmt.Fprintf(&b, `<rect x="%d" y="%d" width="%d" height="%d" fill="%s"/><text x="%d" y="%d">%.1f µs</text>`+"\n",
-				plotLeft, y, length, plotBarHeight-2, plotColours[column], plotLeft+length+6, y+10, cost)
+			fmt.Fprintf(&b, `<rect x="%d" y="%d" width="%d" height="%d" fill="%s"/><text x="%d" y="%d">%s µs</text>`+"\n",
+				plotLeft, y, length, plotBarHeight-2, plotColours[column], plotLeft+length+6, y+10,
+				roundCell(fmt.Sprintf("%.1f", cost)))
 		}
 	}
 	b.WriteString("</svg>\n")
