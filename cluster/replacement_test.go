@@ -203,6 +203,8 @@ func TestDepartedNodesDoNotExhaustLimits(t *testing.T) {
 			defer a.mu.Unlock()
 			a.addAbsentMember(&Member{Name: name, Status: Dead, StatusChangedAt: time.Now()})
 		}
+		// A node that starts with a dead member keeps searching, and deletes no facts meanwhile.
+		waitFor(t, time.Minute, "the search ends", func() bool { return !a.Searching() })
 		add("cut-off")
 		a.Facts().Set(KindOut, SiteOutOfServiceKey("fra"), nil, time.Time{})
 		for i := range 800 {
