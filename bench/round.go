@@ -24,7 +24,9 @@ func (r *result) rounded() *result {
 		row = slices.Clone(row)
 		counted := exactRows.MatchString(row[0])
 		for i := 1; i < len(row) && !counted; i++ {
-			row[i] = roundCell(row[i])
+			if !strings.HasPrefix(r.Columns[i], "ratio") { // the summary marks losses by it
+				row[i] = roundCell(row[i])
+			}
 		}
 		out.Rows = append(out.Rows, row)
 	}
