@@ -8,6 +8,7 @@ import (
 
 // natRelay forwards UDP between a QUIC client and a node, like a home router. It can switch to another
 // outside port without the client noticing, and hold back the node's packets.
+// Each client needs its own relay, because all replies go to the latest sender.
 type natRelay struct {
 	clientConn *net.UDPConn // towards the client
 	target     *net.UDPAddr

@@ -65,35 +65,39 @@ func (q *quicClient) conn(t *testing.T) *quic.Conn {
 // NAT rebinding.
 func TestQUICMigration(t *testing.T) {
 	n := startEdge(t, startOrigin(t))
-	router := newNATRelay(t, n.https)
-	const size = 3_000_000
+	const size, movesPerDownload = 3_000_000, 3
 	for _, tt := range []struct {
-		name    string
-		address string
-		moves   int // per download
-		move    func(t *testing.T, c *quic.Conn)
+		name      string
+		newClient func(t *testing.T) (q *quicClient, move func())
 	}{
-		{"the client moves", n.https, 3, migrate},
-		{"a router moves", router.address(), 3, func(t *testing.T, _ *quic.Conn) { router.rebind(t) }},
+		{"the client moves", func(t *testing.T) (*quicClient, func()) {
+			q := newQUICClient(t, n, n.https, clientTLSConfig(t, n))
+			return q, func() { migrate(t, q.conn(t)) }
+		}},
+		{"a router moves", func(t *testing.T) (*quicClient, func()) {
+			router := newNATRelay(t, n.https)
+			q := newQUICClient(t, n, router.address(), clientTLSConfig(t, n))
+			return q, func() { router.rebind(t) }
+		}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			q := newQUICClient(t, n, tt.address, clientTLSConfig(t, n))
+			q, move := tt.newClient(t)
 			resp, err := q.Do(q.request(t, "GET", scriptedResponseTarget("size", fmt.Sprint(size), "chunks", "20", "chunk_delay", "20ms", "header", "Cache-Control:no-store"), nil))
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer resp.Body.Close()
 			hash := sha256.New()
-			for i := range tt.moves {
+			for i := range movesPerDownload {
 				if _, err := io.CopyN(hash, resp.Body, size/4); err != nil {
 					t.Fatalf("after %d moves: %v", i, err)
 				}
-				tt.move(t, q.conn(t))
+				move()
 			}
 			if _, err := io.Copy(hash, resp.Body); err != nil || hex.EncodeToString(hash.Sum(nil)) != patternSum(size) {
 				t.Errorf("not the origin's bytes: %v", err)
 			}
-			q = newQUICClient(t, n, tt.address, clientTLSConfig(t, n))
+			q, move = tt.newClient(t)
 			half := make(chan struct{})
 			body := &stallingPattern{size: size, bytesPerPause: size / 2, pause: 100 * time.Millisecond}
 			req := q.request(t, "POST", "/_origin/upload", io.NopCloser(readerFunc(func(p []byte) (int, error) {
@@ -106,7 +110,7 @@ func TestQUICMigration(t *testing.T) {
 			go func() {
 				defer close(moved)
 				<-half
-				tt.move(t, q.conn(t))
+				move()
 			}()
 			a := q.do(t, req)
 			<-moved
