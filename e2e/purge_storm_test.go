@@ -117,10 +117,10 @@ func TestPurgeStormWhileNodesRestart(t *testing.T) {
 // namespaces, and measures the cost. Without EDGE_SOAK it runs for 5 seconds. If EDGE_BENCH names a
 // directory, it writes the figures for docs/performance.md there.
 func TestSoakPurgeStorm(t *testing.T) {
-	full(t)
-	duration := 5 * time.Second
-	if os.Getenv("EDGE_SOAK") != "" {
-		duration = time.Minute
+	duration := time.Minute
+	if os.Getenv("EDGE_SOAK") == "" {
+		full(t)
+		duration = 5 * time.Second
 	}
 	nodes := startClusterOnMachines(t, "http://192.0.2.1", 5)
 	eventually(t, "all know each other", func() bool {
