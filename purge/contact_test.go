@@ -24,3 +24,89 @@ func TestRestartAfterLongContactKeepsEveryCache(t *testing.T) {
 		}
 	}
 }
+
+// newSimWithCutOffNode replaces node 1 with an empty one that reaches no peer, and fills its cache.
+func newSimWithCutOffNode(t *testing.T) (*sim, *simNode) {
+	s := newFaultFreeSim(t, 2)
+	s.partition(1)
+	s.wipe(1)
+	n := s.nodes[1]
+	for url := range simURLs {
+		s.contentClock++
+		n.store(simObject{url: url, order: n.cache.order, fetchedAt: s.contentClock})
+	}
+	return s, n
+}
+
+// A new node that finds its peers only after weeks has missed purges that they no longer list.
+func TestLongSearchForFirstPeerPurgesCache(t *testing.T) {
+	for name, wait := range map[string]func(*sim){
+		"running": func(s *sim) { s.advanceDays(32) },
+		"stopped": func(s *sim) {
+			s.crashNodes(1)
+			s.advanceDays(32)
+			s.startNodes(1)
+		},
+		"restarted often": func(s *sim) {
+			for range 4 {
+				s.advanceDays(8)
+				s.crashNodes(1)
+				s.startNodes(1)
+			}
+		},
+		"its seeds are removed too late": func(s *sim) {
+			s.advanceDays(32)
+			s.nodes[1].discoveringPeers = false
+			s.runChecked(2 * time.Second)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s, n := newSimWithCutOffNode(t)
+			missed := s.mustPurge(0)
+			s.handOver(0) // retires the log
+			wait(s)
+			s.partition()
+			s.runChecked(4 * time.Second)
+			s.check("the receipt lists the node", s.reportedState(0, 1, missed) == Applied)
+			s.check("it has purged its cache once", len(n.fullPurges) == 1)
+			s.check("all serve", s.noneFenced())
+		})
+	}
+}
+
+// Adding a second node must not empty the only warm cache.
+func TestNodeKeepsCacheWhenItMeetsFirstPeer(t *testing.T) {
+	for name, wait := range map[string]func(*sim){
+		"after a short search": func(s *sim) { s.advanceDays(14) },
+		"it was its own seed": func(s *sim) {
+			s.nodes[1].discoveringPeers = false
+			s.advanceDays(32)
+		},
+		"it was its own seed, and restarts with others": func(s *sim) {
+			s.nodes[1].discoveringPeers = false
+			s.advanceDays(32)
+			s.crashNodes(1)
+			s.startNodes(1)
+		},
+		"it had no seeds, and was restarted at once": func(s *sim) {
+			s.standalone = true
+			s.wipe(1)
+			s.nodes[1].discoveringPeers = true // it waits briefly for nodes to find it
+			s.runChecked(2 * time.Second)
+			s.crashNodes(1)
+			s.startNodes(1)
+			s.advanceDays(32)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s, n := newSimWithCutOffNode(t)
+			wait(s)
+			s.wipe(0)
+			s.partition()
+			s.runChecked(4 * time.Second)
+			s.check("they have met", n.machine.comparedWithAny)
+			s.check("it keeps its cache", len(n.fullPurges) == 0)
+			s.check("all serve", s.noneFenced())
+		})
+	}
+}

@@ -40,8 +40,8 @@ type head struct {
 	nextNumber uint64
 	// sweptBoot is the last boot in which a sweep was recorded; see Log.LastSweptBoot.
 	sweptBoot uint64
-	// lastContact is when this node was last in contact with a peer, in Unix milliseconds, or 0 if
-	// never. This field and the following ones were added in version 2.
+	// lastContact is when this node was last in contact with a peer, or else began to look for one, in Unix
+	// milliseconds; 0 if neither. This field and the following ones were added in version 2.
 	lastContact int64
 	// checkpoints holds the positions of at most activeLogsMax logs. The segments may contain later
 	// entries.

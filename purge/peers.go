@@ -137,6 +137,7 @@ func (m *machine) updatePeers(all []Peer) {
 	}
 	m.sendFullPosition(arrived...)
 	maps.DeleteFunc(m.peers, func(name string, _ *peer) bool { return !known[name] })
+	m.updateSearch()
 	m.fenceOnStartupOrRemoval()
 }
 
