@@ -2,6 +2,7 @@ package purge
 
 import (
 	"slices"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -352,4 +353,28 @@ func TestSimulationIsDeterministic(t *testing.T) {
 			t.Errorf("seed %d: %d events and %d", seed, a.seq, b.seq)
 		}
 	}
+}
+
+// checkReceipts relies on this: a node cannot confirm a purge that its restart would undo.
+func TestNoReceiptBeforeEntryIsDurable(t *testing.T) {
+	s := newFaultFreeSim(t, 2)
+	n := s.nodes[1]
+	n.fsys.fault = func(op, _ string) error {
+		if op == "sync" {
+			return syscall.EIO
+		}
+		return nil
+	}
+	p := s.mustPurge(0)
+	id := s.nodes[0].log.List(ID{}, 1)[0].ID
+	for range 1000 {
+		s.run(s.now + time.Millisecond)
+		_, found := n.log.Receipt(id)
+		s.check("there is no receipt before the sync", !found)
+	}
+	s.check("the purge was applied meanwhile", p.appliedAt[n.name] > 0)
+	n.fsys.fault = nil
+	s.run(s.now + 4*time.Second)
+	_, found := n.log.Receipt(id)
+	s.check("there is a receipt after the sync", found)
 }

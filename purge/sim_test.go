@@ -537,7 +537,7 @@ func (s *sim) checkReceipts(n *simNode) {
 				continue
 			}
 			// A node has no receipt for an entry that is still in flight, and may fail to write it.
-			converged := s.turnover == nil || n.machine.logs[p.source.Log].has(p.source.Number)
+			converged := n.machine.logs[p.source.Log].has(p.source.Number)
 			departed := map[string]bool{}
 			for _, state := range n.machine.peerStates(p.source, p.wallTime) {
 				switch state.state {
