@@ -88,13 +88,14 @@ func TestNodeKeepsCacheWhenItMeetsFirstPeer(t *testing.T) {
 			s.crashNodes(1)
 			s.startNodes(1)
 		},
-		"it had no seeds, and was restarted at once": func(s *sim) {
+		"it was its own seed, and was restarted at once": func(s *sim) {
+			s.handOver(1)
+			s.nodes[1].discoveringPeers = false
+			s.advanceDays(32)
+		},
+		"its seeds were removed": func(s *sim) {
 			s.standalone = true
-			s.wipe(1)
-			s.nodes[1].discoveringPeers = true // it waits briefly for nodes to find it
-			s.runChecked(2 * time.Second)
-			s.crashNodes(1)
-			s.startNodes(1)
+			s.handOver(1)
 			s.advanceDays(32)
 		},
 	} {
@@ -108,5 +109,33 @@ func TestNodeKeepsCacheWhenItMeetsFirstPeer(t *testing.T) {
 			s.check("it keeps its cache", len(n.fullPurges) == 0)
 			s.check("all serve", s.noneFenced())
 		})
+	}
+}
+
+// A search is no contact, so it does not prove that the node once applied an old purge.
+func TestSearchingNodeFetchesOldPurges(t *testing.T) {
+	s, n := newSimWithCutOffNode(t)
+	n.discoveringPeers = false
+	missed := s.mustPurge(0)
+	s.advanceDays(32)
+	for range 2 {
+		s.handOver(1)
+		s.runChecked(2 * time.Second)
+	}
+	s.partition()
+	s.runChecked(4 * time.Second)
+	s.check("it has applied the purge", missed.appliedAt[n.name] > 0)
+}
+
+func TestHeadTrailers(t *testing.T) {
+	slot := make([]byte, headSlotBytes) // keeps the trailers of earlier writes
+	for i, want := range []head{{sweptOrder: 7, searchBegan: 9}, {sweptOrder: 8}, {searchBegan: 10}, {}} {
+		want.writeCount = uint64(i)
+		want.checkpoints = make([]checkpoint, activeLogsMax)
+		copy(slot, want.encode())
+		got, err := decodeHead(slot)
+		if err != nil || got.sweptOrder != want.sweptOrder || got.searchBegan != want.searchBegan {
+			t.Errorf("trailers are %d and %d (%v), want %d and %d", got.sweptOrder, got.searchBegan, err, want.sweptOrder, want.searchBegan)
+		}
 	}
 }

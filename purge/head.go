@@ -21,6 +21,7 @@ const (
 	headSlotBytes   = 4096 // slots are this far apart, so a torn write damages only one
 	headBytes       = 80   // size of the version 1 fields; those of version 2 follow
 	checkpointBytes = 36
+	trailerBytes    = 20
 	headMagic       = "EDGEPRGH"
 	headSlots       = 2
 )
@@ -40,8 +41,8 @@ type head struct {
 	nextNumber uint64
 	// sweptBoot is the last boot in which a sweep was recorded; see Log.LastSweptBoot.
 	sweptBoot uint64
-	// lastContact is when this node was last in contact with a peer, or else began to look for one, in Unix
-	// milliseconds; 0 if neither. This field and the following ones were added in version 2.
+	// lastContact is when this node was last in contact with a peer, in Unix milliseconds, or 0 if
+	// never. This field and the following ones were added in version 2.
 	lastContact int64
 	// checkpoints holds the positions of at most activeLogsMax logs. The segments may contain later
 	// entries.
@@ -51,6 +52,9 @@ type head struct {
 	// sweptOrder is the order that the sweep has passed. It outlives the segments that recorded it. It
 	// is 0 before the first sweep, or if an earlier release wrote the slot.
 	sweptOrder uint64
+	// searchBegan is when this node began to look for its first peer, in Unix milliseconds. It is 0 if
+	// the node expects none, or if an earlier release wrote the slot.
+	searchBegan int64
 }
 
 // encode returns the bytes of a slot:
@@ -59,10 +63,10 @@ type head struct {
 //	            first u64, last u64, nextNumber u64, sweptBoot u64, CRC32C u32
 //	version 2:  lastContact u64, count u16, checkpoints, CRC32C u32
 //	checkpoint: log 16, number u64, goal u64, lastPurge u32
-//	trailer:    writes u64, swept u64, CRC32C of these two u32
+//	trailer:    writes u64, value u64, CRC32C of these two u32
 //
-// The first two checksums cover all preceding bytes. The trailer is optional, and earlier releases
-// ignore it.
+// The first two checksums cover all preceding bytes. The trailers hold sweptOrder and searchBegan, in
+// this order. They are optional, and earlier releases ignore those that they do not know.
 func (h *head) encode() []byte {
 	b := make([]byte, 0, headBytes+10+len(h.checkpoints)*checkpointBytes+4)
 	b = append(b, headMagic...)
@@ -77,17 +81,33 @@ func (h *head) encode() []byte {
 	b = binary.LittleEndian.AppendUint64(b, uint64(h.lastContact))
 	b = appendCheckpoints(b, h.checkpoints)
 	b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
-	if h.sweptOrder != 0 {
-		b = append(b, encodeSweptOrderTrailer(h.writeCount, h.sweptOrder)...)
+	if h.sweptOrder != 0 || h.searchBegan != 0 {
+		b = append(b, encodeTrailer(h.writeCount, h.sweptOrder)...)
+	}
+	if h.searchBegan != 0 {
+		b = append(b, encodeTrailer(h.writeCount, uint64(h.searchBegan))...)
 	}
 	return b
 }
 
-// encodeSweptOrderTrailer encodes the swept order. It includes the write counter, so that a trailer
+// encodeTrailer encodes an optional value. It includes the write counter, so that a trailer
 // left over from an earlier write is invalid.
-func encodeSweptOrderTrailer(writes, swept uint64) []byte {
-	b := binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(nil, writes), swept)
+func encodeTrailer(writes, value uint64) []byte {
+	b := binary.LittleEndian.AppendUint64(nil, writes)
+	b = binary.LittleEndian.AppendUint64(b, value)
 	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
+}
+
+// decodeTrailer returns the value of the trailer at an offset, or 0 if there is no valid one.
+func decodeTrailer(b []byte, at int, writes uint64) uint64 {
+	if len(b) < at+trailerBytes {
+		return 0
+	}
+	value := binary.LittleEndian.Uint64(b[at+8:])
+	if !bytes.HasPrefix(b[at:], encodeTrailer(writes, value)) {
+		return 0
+	}
+	return value
 }
 
 func appendCheckpoints(b []byte, checkpoints []checkpoint) []byte {
@@ -128,11 +148,9 @@ func decodeHead(b []byte) (h head, err error) {
 		return head{}, err
 	}
 	h.lastContact = int64(binary.LittleEndian.Uint64(b[headBytes:]))
-	if rest := b[headBytes+10+len(h.checkpoints)*checkpointBytes+4:]; len(rest) >= 16 {
-		if swept := binary.LittleEndian.Uint64(rest[8:]); bytes.HasPrefix(rest, encodeSweptOrderTrailer(h.writeCount, swept)) {
-			h.sweptOrder = swept
-		}
-	}
+	end := headBytes + 10 + len(h.checkpoints)*checkpointBytes + 4
+	h.sweptOrder = decodeTrailer(b, end, h.writeCount)
+	h.searchBegan = int64(decodeTrailer(b, end+trailerBytes, h.writeCount))
 	return h, nil
 }
 
