@@ -85,7 +85,8 @@ type purgeModel struct {
 	expectStored     map[string]int
 	clients          sync.WaitGroup
 	inFlight         int
-	checkedResponses int // responses that could have violated a purge
+	answeredAt       map[string]int // the event of the latest response, with the keys of expectStored
+	checkedResponses int            // responses that could have violated a purge
 	reusedResponses  int
 }
 
@@ -198,6 +199,9 @@ func (m *purgeModel) get(host, target, lang string, quiet bool, fields ...messag
 	status := w.sentHeader.Get("Cache-Status")
 	m.trace = append(m.trace, fmt.Sprintf("%d: at %d get %s%s %v: %s %s", m.nextEvent(), begun, host, target, fields, w.sentHeader.Get("X-Serial"), status))
 	key := host + target + lang
+	// Of two overlapping fetches, the cache keeps the later one, which may be the other request's.
+	overlapped := m.answeredAt[key] > begun
+	m.answeredAt[key] = m.eventCounter
 	if serial := w.sentHeader.Get("X-Serial"); serial != "" {
 		n, _ := strconv.Atoi(serial)
 		valid, _ := strconv.Atoi(w.sentHeader.Get("X-Valid"))
@@ -214,7 +218,7 @@ func (m *purgeModel) get(host, target, lang string, quiet bool, fields ...messag
 			m.t.Log(strings.Join(m.trace[max(0, len(m.trace)-60):], "\n"))
 		}
 		delete(m.expectStored, key)
-		if quiet && m.inFlight == 0 && strings.Contains(w.sentHeader.Get("Cache-Control"), "100000") && target != "/big" &&
+		if quiet && m.inFlight == 0 && !overlapped && strings.Contains(w.sentHeader.Get("Cache-Control"), "100000") && target != "/big" &&
 			(strings.Contains(status, "stored") || fresh) {
 			m.expectStored[key] = n
 		}
@@ -402,7 +406,7 @@ func runPurgeModel(t *testing.T, runs uint64) {
 	for run := uint64(0); run < runs || (checked == 0 || reused == 0) && run < 10*runs && !t.Failed(); run++ {
 		synctest.Test(t, func(t *testing.T) {
 			m := &purgeModel{t: t, rng: rand.New(rand.NewPCG(seed, run)), originRNG: rand.New(rand.NewPCG(seed, ^run)),
-				assets: map[string]*asset{}, expectStored: map[string]int{}}
+				assets: map[string]*asset{}, expectStored: map[string]int{}, answeredAt: map[string]int{}}
 			t.Log("run", run)
 			m.fixture = newFixture(t, route.Host{}, run%3 != 1, func(s Store) Store {
 				if run%3 == 2 {
