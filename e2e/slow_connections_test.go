@@ -108,6 +108,10 @@ func normalClientCheck(t *testing.T, n *node) func(when string) {
 					break
 				}
 			}
+			c.CloseIdleConnections() // or repeated checks would reach the limit for one client
+			if transport, ok := c.Transport.(io.Closer); ok {
+				transport.Close() // releases the UDP socket
+			}
 		}
 	}
 }
@@ -220,6 +224,7 @@ func handshakeFlood(t *testing.T, d time.Duration) {
 	}
 	for time.Now().Before(stop) {
 		checkServing("during")
+		time.Sleep(50 * time.Millisecond) // the normal client must stay below the handshake rate
 	}
 	flood.Wait()
 	grown := residentBytes(t, n) - before
