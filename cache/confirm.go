@@ -148,7 +148,7 @@ func (c *Cache) leaveConfirmationQueue(url, kind uint64) {
 // confirmationInterval, or if the kind of refusal is paused. The caller holds mu.
 func (c *Cache) isConfirmationDue(url, kind uint64) bool {
 	now := time.Now()
-	return !c.recentConfirmations.has(url, now) && !c.recentConfirmations.has(kind, now)
+	return !c.recentConfirmations.has(url, now) && !c.pausedRefusals.has(kind, now)
 }
 
 // beginConfirmation returns nil if no confirmation is due. Otherwise the caller sends one, and then calls end.
@@ -170,7 +170,7 @@ func (c *Cache) beginConfirmation(url, kind uint64) (end func()) {
 func (c *Cache) pauseConfirmations(kind uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.recentConfirmations.set(kind, time.Now().Add(confirmationPause), reason.None)
+	c.pausedRefusals.set(kind, time.Now().Add(confirmationPause), reason.None)
 }
 
 // confirmationRequest derives a request from f's that does not identify the client. If the stored response is

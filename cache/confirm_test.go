@@ -158,3 +158,14 @@ func TestRefusedHotlinksDelayNoWithdrawal(t *testing.T) {
 		}
 	})
 }
+
+func TestConfirmationKeepsPauseWithSameSlot(t *testing.T) {
+	const kind, url, otherURL = 1, 1 + hitForMissSlots, 2
+	c := new(Cache)
+	end := c.beginConfirmation(url, kind)
+	c.pauseConfirmations(kind)
+	end()
+	if c.isConfirmationDue(otherURL, kind) {
+		t.Error("a confirmation is due, want its kind of refusal paused")
+	}
+}
