@@ -29,7 +29,9 @@ func TestSoakFloods(t *testing.T) {
 	if err != nil {
 		t.Fatalf("EDGE_SOAK: %v", err)
 	}
-	e := startCached(t, setup{limits: gate.Limits{HeaderTimeout: 2 * time.Second, StallTimeout: 2 * time.Second, IdleTimeout: time.Hour}}, store.Config{}, sizedOrigin)
+	limits := gate.Limits{HeaderTimeout: 2 * time.Second, StallTimeout: 2 * time.Second, IdleTimeout: time.Hour}
+	limits.ConnectionRequests = 1_000_000_000 // the good client keeps one connection throughout
+	e := startCached(t, setup{limits: limits}, store.Config{}, sizedOrigin)
 	good := e.dial()
 	e.warm(good, "/1000")
 	e.warm(good, "/1000000")
