@@ -67,7 +67,8 @@ func TestLongSearchForFirstPeerPurgesCache(t *testing.T) {
 			wait(s)
 			s.partition()
 			s.runChecked(4 * time.Second)
-			s.check("the receipt lists the node", s.reportedState(0, 1, missed) == Applied)
+			s.recordPurgeGuarantee(n.name, missed)
+			s.runChecked(time.Second)
 			s.check("it has purged its cache once", len(n.fullPurges) == 1)
 			s.check("all serve", s.noneFenced())
 		})
@@ -138,4 +139,34 @@ func TestHeadTrailers(t *testing.T) {
 			t.Errorf("trailers are %d and %d (%v), want %d and %d", got.sweptOrder, got.searchBegan, err, want.sweptOrder, want.searchBegan)
 		}
 	}
+}
+
+// Age alone does not confirm a purge that was on a cut-off node for weeks.
+func TestOldReceiptIsNoProofAfterIsolation(t *testing.T) {
+	s := newWarmSim(t, 3)
+	s.partition(0)
+	s.runChecked(4 * time.Second)
+	lost := s.mustPurge(0)
+	s.handOver(0) // retires the log
+	s.advanceDays(26)
+	s.partition()
+	s.runChecked(4 * time.Second)
+	s.check("the peers lack it", !s.hasEntry(1, lost))
+	s.check("the receipt says so", s.reportedState(0, 1, lost) == Pending)
+}
+
+// Nor does it confirm one that has only just arrived.
+func TestOldReceiptIsNoProofAfterLateArrival(t *testing.T) {
+	s := newWarmSim(t, 3)
+	s.partition(0)
+	s.runChecked(4 * time.Second)
+	late := s.mustPurge(0)
+	s.handOver(0)
+	s.advanceDays(22)
+	s.partition()
+	s.runChecked(4 * time.Second)
+	s.advanceDays(4)
+	s.check("a peer that has confirmed it is listed", s.reportedState(1, 2, late) == Applied)
+	delete(s.nodes[1].machine.peers[s.nodes[2].name].logs, late.source.Log)
+	s.check("without its confirmation, it is pending", s.reportedState(1, 2, late) == Pending)
 }

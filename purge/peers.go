@@ -169,13 +169,26 @@ type nodeState struct {
 	at    int64 // Unix milliseconds; 0 if unknown or not yet reached
 }
 
+// isConfirmedByAge reports whether a purge is so old that nodes no longer report its log, and that one which
+// missed it has purged its whole cache. That holds only if the purge was not itself cut off for weeks.
+func (m *machine) isConfirmedByAge(log Incarnation, createdAt int64) bool {
+	isRecent := m.wallMillis-createdAt < m.cfg.omitRetiredLogAfter.Milliseconds()
+	wasCutOff := m.isolationBegan <= createdAt && createdAt < m.isolationEnded
+	if isRecent || wasCutOff {
+		return false
+	}
+	t := m.logs[log]
+	if t == nil {
+		return true
+	}
+	arrivedLate := m.wallMillis-t.advancedAt < m.cfg.isolationMax.Milliseconds()
+	return !arrivedLate && m.isOld(log, t, m.cfg.omitRetiredLogAfter)
+}
+
 // peerStates returns the state of a purge on each peer.
 func (m *machine) peerStates(source EntryID, createdAt time.Time) []nodeState {
 	var all []nodeState
-	// Nodes no longer report a retired log of that age. A node that missed the purge was absent for so
-	// long that it has purged its whole cache.
-	t := m.logs[source.Log]
-	expired := m.wallMillis-createdAt.UnixMilli() >= m.cfg.omitRetiredLogAfter.Milliseconds() && (t == nil || m.isOld(source.Log, t, m.cfg.omitRetiredLogAfter))
+	expired := m.isConfirmedByAge(source.Log, createdAt.UnixMilli())
 	for _, p := range m.sortedPeers() {
 		s := nodeState{name: p.Name, state: Pending}
 		at := p.logs[source.Log]

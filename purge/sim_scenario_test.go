@@ -180,7 +180,7 @@ func (s *sim) healAndCheck() {
 	}
 	s.updateLinks()
 	reason := ""
-	for i := range 100 { // longer than noSourceTimeout
+	for i := range 160 { // longer than two noSourceTimeouts: a peer may wait for what a node has given up on
 		s.run(s.now + time.Second)
 		s.checkReceipts(s.nodes[s.rng.IntN(len(s.nodes))])
 		if reason = s.describeDivergence(); reason == "" && i > 5 || s.failure != "" {
