@@ -96,9 +96,11 @@ test-kubernetes: ## run docs/guides/kubernetes.md on a real cluster of three nod
 simulate: ## run three whole nodes in simulated time, with SEEDS (default 20) seeds from SEED (default 11)
 	EDGE_SEED=$(or $(SEED),11) EDGE_SEEDS=$(or $(SEEDS),20) $(GOTEST) -count=1 -timeout 0 -v -run '^TestSimulation$$' ./node
 
+# The end-to-end tests run alone, because some check rates and latencies.
 soak: export EDGE_SOAK = $(SOAKTIME)
 soak: setup build ## long kill, flood and endurance runs, SOAKTIME each (default 10m)
-	$(GO) test -count=1 -timeout 120m -run '^TestSoak' -v ./...
+	$(GOTEST) -count=1 -timeout 120m -run '^TestSoak' -v $(UNITS)
+	$(GOTEST) -count=1 -timeout 240m -run '^TestSoak' -v ./e2e
 	EDGE_TEST_SEED=random $(GOTEST) -count=5 -timeout 120m -skip '^TestSoak' ./cache/... ./dnsgeo/... ./pool ./purge ./server/h2
 	@$(MAKE) --no-print-directory simulate SEED=$$(date +%s) SEEDS=1000
 
