@@ -153,6 +153,8 @@ func TestOldReceiptIsNoProofAfterIsolation(t *testing.T) {
 	s.runChecked(4 * time.Second)
 	s.check("the peers lack it", !s.hasEntry(1, lost))
 	s.check("the receipt says so", s.reportedState(0, 1, lost) == Pending)
+	s.advanceDays(20)
+	s.check("also after its log is evicted", s.reportedState(0, 1, lost) == Pending)
 }
 
 // Nor does it confirm one that has only just arrived.
@@ -169,4 +171,6 @@ func TestOldReceiptIsNoProofAfterLateArrival(t *testing.T) {
 	s.check("a peer that has confirmed it is listed", s.reportedState(1, 2, late) == Applied)
 	delete(s.nodes[1].machine.peers[s.nodes[2].name].logs, late.source.Log)
 	s.check("without its confirmation, it is pending", s.reportedState(1, 2, late) == Pending)
+	s.advanceDays(20)
+	s.check("it stays confirmed after its log is evicted", s.reportedState(0, 1, late) == Applied)
 }

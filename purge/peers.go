@@ -172,17 +172,17 @@ type nodeState struct {
 // isConfirmedByAge reports whether a purge is so old that nodes no longer report its log, and that one which
 // missed it has purged its whole cache. That holds only if the purge was not itself cut off for weeks.
 func (m *machine) isConfirmedByAge(log Incarnation, createdAt int64) bool {
-	isRecent := m.wallMillis-createdAt < m.cfg.omitRetiredLogAfter.Milliseconds()
-	wasCutOff := m.isolationBegan <= createdAt && createdAt < m.isolationEnded
-	if isRecent || wasCutOff {
+	listedUntil := createdAt + m.cfg.omitRetiredLogAfter.Milliseconds()
+	if m.wallMillis < listedUntil {
 		return false
 	}
+	wasCutOff := m.isolationBegan <= createdAt && createdAt < m.isolationEnded
 	t := m.logs[log]
-	if t == nil {
-		return true
+	if t == nil { // evicted, together with the peers' confirmations
+		return !wasCutOff || m.isolationEnded < listedUntil
 	}
 	arrivedLate := m.wallMillis-t.advancedAt < m.cfg.isolationMax.Milliseconds()
-	return !arrivedLate && m.isOld(log, t, m.cfg.omitRetiredLogAfter)
+	return !wasCutOff && !arrivedLate && m.isOld(log, t, m.cfg.omitRetiredLogAfter)
 }
 
 // peerStates returns the state of a purge on each peer.
