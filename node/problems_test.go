@@ -165,13 +165,36 @@ func TestGoneProblems(t *testing.T) {
 }
 
 func TestOnlyARecentCleanStopCountsAsAReboot(t *testing.T) {
-	got := rebootingSites([]cluster.Member{
+	got := new(rebootMonitor).sites([]cluster.Member{
 		{Site: "rebooting", Status: cluster.Left, StatusChangedAt: time.Now().Add(-4 * time.Minute)},
 		{Site: "retired", Status: cluster.Left, StatusChangedAt: time.Now().Add(-5 * time.Minute)},
 		{Site: "crashed", Status: cluster.Dead, StatusChangedAt: time.Now()},
-	})
+		{Site: "crashed in a drain", Status: cluster.Dead, Phase: cluster.Draining, StatusChangedAt: time.Now()},
+	}, time.Now())
 	if len(got) != 1 || !got["rebooting"] {
 		t.Errorf("got %v, want only rebooting", got)
+	}
+}
+
+func TestOnlyTheStartOfADrainCountsAsAReboot(t *testing.T) {
+	var monitor rebootMonitor
+	start := time.Now()
+	for _, step := range []struct {
+		minute time.Duration
+		phase  cluster.Phase
+		want   bool
+	}{
+		{0, cluster.Serving, false},
+		{10, cluster.Draining, true},
+		{14, cluster.Draining, true},
+		{15, cluster.Draining, false},
+		{16, cluster.Serving, false},
+		{17, cluster.Draining, true},
+	} {
+		members := []cluster.Member{{Name: "a", Site: "fra", Status: cluster.Alive, Phase: step.phase}}
+		if got := monitor.sites(members, start.Add(step.minute*time.Minute))["fra"]; got != step.want {
+			t.Errorf("%v in minute %d: got %v, want %v", step.phase, step.minute, got, step.want)
+		}
 	}
 }
 
