@@ -222,9 +222,10 @@ func handshakeFlood(t *testing.T, d time.Duration) {
 			}
 		})
 	}
+	pace := time.Tick(50 * time.Millisecond) // the normal client must stay below the handshake rate
 	for time.Now().Before(stop) {
 		checkServing("during")
-		time.Sleep(50 * time.Millisecond) // the normal client must stay below the handshake rate
+		<-pace
 	}
 	flood.Wait()
 	grown := residentBytes(t, n) - before
