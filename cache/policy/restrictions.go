@@ -38,9 +38,10 @@ func mentionedDirectives(fields []message.Field, name string) directives {
 		for rest := fields[i].Value; rest != ""; {
 			var word string
 			word, rest = nextWord(rest)
+			word = standardSpelling(word)
 			switch {
 			case strings.HasPrefix(rest, "=?0"): // false, in a structured field
-			case negates(word, rest, "store"), negates(word, rest, "store-remote"):
+			case negates(word, rest, "store"):
 				found.noStore = true
 			case strings.EqualFold(word, "max-age"), strings.EqualFold(word, "s-maxage"):
 				if seconds := leadingNumber(rest); seconds != "" {
@@ -69,7 +70,34 @@ func nextWord(s string) (word, rest string) {
 	return strings.Trim(s[start:end], "-_"), s[end:]
 }
 
-// negates reports whether word is "no" and a verb, with or without the hyphen. rest is the text after word.
+// standardSpelling corrects the hyphens of a directive, as in s-max-age or must_revalidate.
+func standardSpelling(word string) string {
+	for _, name := range [...]string{"max-age", "s-maxage", "must-revalidate", "proxy-revalidate", "no-transform"} {
+		if hasSameLetters(word, name) {
+			return name
+		}
+	}
+	return word
+}
+
+// hasSameLetters compares two words without their case, hyphens and underscores.
+func hasSameLetters(a, b string) bool {
+	for {
+		a = strings.TrimLeft(a, "-_")
+		b = strings.TrimLeft(b, "-_")
+		if a == "" || b == "" {
+			return a == b
+		}
+		if !strings.EqualFold(a[:1], b[:1]) {
+			return false
+		}
+		a = a[1:]
+		b = b[1:]
+	}
+}
+
+// negates reports whether word is "no" and a verb, with or without the hyphen. More may follow, as in
+// no-store-remote. rest is the text after word.
 func negates(word, rest, verb string) bool {
 	if len(word) < 2 || !strings.EqualFold(word[:2], "no") {
 		return false
@@ -78,6 +106,9 @@ func negates(word, rest, verb string) bool {
 		rest = word[2:]
 	}
 	next, _ := nextWord(rest)
+	if end := strings.IndexAny(next, "-_"); end >= 0 {
+		next = next[:end]
+	}
 	return strings.EqualFold(next, verb)
 }
 

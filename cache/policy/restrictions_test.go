@@ -53,6 +53,10 @@ func TestNoPunctuationHidesARestriction(t *testing.T) {
 		{"must-revalidate", func(c directives) bool { return c.mustRevalidate || c.proxyRevalidate }},
 		{"proxy-revalidate", func(c directives) bool { return c.proxyRevalidate }},
 		{"s-maxage=0", func(c directives) bool { return c.statedTTL() == 0 }},
+		{"s_maxage=0", func(c directives) bool { return c.statedTTL() == 0 }},
+		{"s-max-age=0", func(c directives) bool { return c.statedTTL() == 0 }},
+		{"must_revalidate", func(c directives) bool { return c.mustRevalidate || c.proxyRevalidate }},
+		{"no-cache-no-store", func(c directives) bool { return c.noCache }},
 		{"s-maxage: 0", func(c directives) bool { return c.statedTTL() == 0 }},
 	} {
 		for _, name := range append([]string{"cache-control"}, defaultTargets...) {
