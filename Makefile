@@ -181,10 +181,11 @@ unit:
 
 # With two seeds of the simulation, and the usual number of random runs. It needs a C compiler.
 # By default the detector maps new memory for each large allocation, which costs many page faults.
+# With -cpu 1, two timers of a synctest bubble cannot fire at once, which crashes the detector (go.dev/issue/78156).
 race: export GORACE = atexit_sleep_ms=0 clear_shadow_mmap_threshold=134217728
 race:
 	@command -v gcc >/dev/null 2>&1 || { echo "SKIPPED: race detector (no gcc)"; exec $(GOTEST) -timeout 20m $(UNITS); }; \
-	EDGE_FULL= EDGE_SEEDS=2 CGO_ENABLED=1 $(GOTEST) -race -timeout 20m $(RACED)
+	EDGE_FULL= EDGE_SEEDS=2 CGO_ENABLED=1 $(GOTEST) -race -cpu 1 -timeout 20m $(RACED)
 
 # The tests that both -short and the race detector may leave out or shorten.
 without-race:
