@@ -21,6 +21,9 @@ import (
 	"time"
 )
 
+// topicTimeout ends a measurement that hangs.
+const topicTimeout = time.Hour
+
 // settings holds the command-line flags.
 type settings struct {
 	edgePath, originPath string        // paths of the programs
@@ -81,9 +84,9 @@ func run(ctx context.Context, s settings) error {
 	if s.rounds < 1 || s.duration < 100*time.Millisecond || s.warmup < 100*time.Millisecond {
 		return errors.New("-rounds must be at least 1, -duration and -warmup at least 100ms")
 	}
-	ctx, cancel := context.WithTimeout(ctx, time.Hour)
-	defer cancel()
 	if s.oldEdgePath != "" {
+		ctx, cancel := context.WithTimeout(ctx, topicTimeout)
+		defer cancel()
 		return compareReleases(ctx, s)
 	}
 	suite, err := newSuite(ctx, s)
@@ -138,6 +141,8 @@ func selectTopics(all []*benchmarkTopic, list string) (chosen []*benchmarkTopic,
 // runTopic measures a topic. Unless -short is set, it saves the result and updates the page
 // immediately, so that an interrupted run keeps its finished topics.
 func (s *suite) runTopic(ctx context.Context, t *benchmarkTopic) error {
+	ctx, cancel := context.WithTimeout(ctx, topicTimeout)
+	defer cancel()
 	defer s.stopProcessesFrom(len(s.processes))
 	defer func(common map[string]string) { s.versions = common }(maps.Clone(s.versions))
 	for _, start := range t.extraServers {
