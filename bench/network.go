@@ -28,7 +28,7 @@ const (
 const networkText = "Milliseconds to the last byte. Visitors use HTTP/2, or HTTP/1.1 in the origin rows. An emulator delays and drops packets between two network namespaces, with a 100 ms queue. " +
 	"Links: slow 100 ms, 5 Mbit/s; lossy 100 ms, 20 Mbit/s, 1.5 % loss; far 200 ms, 100 Mbit/s; origin (behind the cache) 150 ms, 200 Mbit/s. " +
 	"The limit counts only round trips and rate, and text as compressed by gzip -9. nginx uses gzip, BBR towards visitors, HTTP/1.1 towards the origin, and no shield; it ignores the Priority header. " +
-	"Lossy rows are medians of 15 trials, the urgent row of 3 and the small miss of 5; the others are single runs."
+	"Lossy rows are medians of 15 trials, the urgent row of 3, and the second viewer and the small miss of 5; the others are single runs."
 
 var (
 	slowLink   = link.Profile{RoundTrip: 100 * time.Millisecond, Mbits: 5}
@@ -49,7 +49,8 @@ type networkCase struct {
 	originConfig     string        // extra origin settings, used if cacheNearVisitor is set
 	http3            bool          // the visitor uses HTTP/3, but only with edge
 	cachedPaths      []string
-	trials           int
+	trials           int // simultaneous visitors, each on a lane of its own
+	runs             int // repetitions, each with a new link and new servers
 	visit            func(*visitor) time.Duration
 }
 
@@ -70,7 +71,7 @@ func networkCases(textBytes int64) []networkCase {
 		{name: "first visitor of 500 kB of text, slow", profile: slowLink, minTime: slowLink.MinTime(2, textBytes), referenceColumn: viaNginx, visit: get("/app.js", "Accept-Encoding: gzip, br")},
 		{name: "20 MB upload, far", profile: farLink, minTime: farLink.MinTime(1, 20e6), referenceColumn: viaNginx, visit: upload(20e6)},
 		{name: "20 MB upload, far, edge over HTTP/3", profile: farLink, minTime: farLink.MinTime(1, 20e6), referenceColumn: viaNginx, http3: true, visit: upload(20e6)},
-		{name: "second viewer, 20 MB uncached, origin", profile: originLink, minTime: originLink.MinTime(1, 20e6), referenceColumn: noCache, cacheNearVisitor: true, originConfig: ", protocol: http/1.1",
+		{name: "second viewer, 20 MB uncached, origin", profile: originLink, minTime: originLink.MinTime(1, 20e6), referenceColumn: noCache, cacheNearVisitor: true, originConfig: ", protocol: http/1.1", runs: 5,
 			visit: withBackgroundDownloads(1, "/100MB", 100*time.Millisecond, 3*time.Second, get("/100MB", "Range: bytes=70000000-89999999"))},
 		{name: "100 MB through a shield, origin", profile: originLink, minTime: originLink.MinTime(1, 100e6), referenceColumn: noCache, cacheNearVisitor: true, shield: true,
 			visit: withBackgroundDownloads(0, "", 0, 0, get("/100MB"))},
@@ -118,7 +119,7 @@ func measureNetwork(ctx context.Context, s *suite, t *benchmarkTopic) (*result, 
 		line, ms := []string{c.name}, map[string]float64{physicalLimitColumn: c.minTime.Seconds() * 1000}
 		for _, column := range columns {
 			if column != physicalLimitColumn && (column != noCache || c.cacheNearVisitor) {
-				if ms[column], err = s.measureDelivery(ctx, &c, column); err != nil {
+				if ms[column], err = s.measureRuns(ctx, &c, column); err != nil {
 					return nil, fmt.Errorf("%s: %s: %w", c.name, column, err)
 				}
 			}
@@ -130,6 +131,19 @@ func measureNetwork(ctx context.Context, s *suite, t *benchmarkTopic) (*result, 
 		fmt.Println(t.name, r.Rows[len(r.Rows)-1])
 	}
 	return r, nil
+}
+
+// measureRuns returns the median time of a case's runs in milliseconds.
+func (s *suite) measureRuns(ctx context.Context, c *networkCase, column string) (float64, error) {
+	var times []float64
+	for range max(c.runs, 1) {
+		ms, err := s.measureDelivery(ctx, c, column)
+		if err != nil {
+			return 0, err
+		}
+		times = append(times, ms)
+	}
+	return median(times), nil
 }
 
 // measureDelivery measures one column of a case on a new link with new servers. It returns the median
