@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"bufio"
-	"context"
 	"crypto/tls"
 	"fmt"
 	"io"
@@ -113,14 +112,15 @@ func newIdleConnClient(t *testing.T, n *node, secure bool) *idleConnClient {
 }
 
 func (c *idleConnClient) open() net.Conn {
+	// Only edge sends keep-alive probes. On one kernel, the probes of both ends are due at once. Linux
+	// drops a probe that an acknowledgement has overtaken, and after a few of those resets the connection.
+	dialer := &net.Dialer{Timeout: waitTimeout, KeepAlive: -1}
 	var conn net.Conn
 	var err error
 	if c.tls == nil {
-		conn, err = net.DialTimeout("tcp", c.address, waitTimeout)
+		conn, err = dialer.Dial("tcp", c.address)
 	} else {
-		ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
-		defer cancel()
-		conn, err = (&tls.Dialer{Config: c.tls}).DialContext(ctx, "tcp", c.address)
+		conn, err = tls.DialWithDialer(dialer, "tcp", c.address, c.tls)
 	}
 	if err != nil {
 		c.t.Error(err)
