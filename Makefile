@@ -181,7 +181,7 @@ unit:
 
 # With two seeds of the simulation, and the usual number of random runs. It needs a C compiler.
 # By default the detector maps new memory for each large allocation, which costs many page faults.
-# With -cpu 1, two timers of a synctest bubble cannot fire at once, which crashes the detector (go.dev/issue/78156).
+# The detector crashes if two timers of a synctest bubble fire at once (go.dev/issue/78156); -cpu 1 prevents that.
 race: export GORACE = atexit_sleep_ms=0 clear_shadow_mmap_threshold=134217728
 race:
 	@command -v gcc >/dev/null 2>&1 || { echo "SKIPPED: race detector (no gcc)"; exec $(GOTEST) -timeout 20m $(UNITS); }; \
