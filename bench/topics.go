@@ -97,7 +97,7 @@ const (
 	handshakeNote = "If the client offers ML-KEM, as browsers do, edge uses the post-quantum X25519MLKEM768. nginx with OpenSSL before 3.5 uses the cheaper X25519."
 	latencyNote   = "edge writes its misses to the device during a round, while nginx leaves them in the page cache until afterwards. " +
 		"A host that limits a virtual machine's CPU time may charge it for those writes, and pause it at the limit. " +
-		"The rows with half the hits leave more CPU time unused."
+		"The rows with half the hits leave more CPU time unused, so a gap that remains there has other causes."
 	http3Note = "For large bodies nearly all of the cost is in quic-go and the kernel, which edge and Go's own share."
 )
 
