@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"edgecdn/cache/purged"
 	"edgecdn/route"
 )
 
@@ -56,4 +57,29 @@ func TestFenceDuringRevalidation(t *testing.T) {
 			t.Errorf("after the fence: %q, %s", w.body.String(), w.sentHeader.Get("Cache-Status"))
 		}
 	})
+}
+
+// A fetch that began during the fence is shared and stored, even if another URL is purged meanwhile.
+func TestUnrelatedPurgeDuringFence(t *testing.T) {
+	for _, disk := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			b := newFixture(t, route.Host{}, disk)
+			useNumberedOrigin(b, "Cache-Control: max-age=60")
+			b.cache.purges.Fence()
+			var first, second *recorder
+			var all sync.WaitGroup
+			all.Go(func() { first = b.do(context.Background(), b.request("GET", "/a")) })
+			synctest.Wait()
+			b.purge(purged.Purge{Kind: purged.Group, Host: "a.test", Name: "other"})
+			all.Go(func() { second = b.do(context.Background(), b.request("GET", "/a")) })
+			all.Wait()
+			if first.body.String() != "1" || second.body.String() != "1" {
+				t.Errorf("before the purge %q, after it %q, want both from fetch 1", first.body.String(), second.body.String())
+			}
+			w := b.do(context.Background(), b.request("GET", "/a"))
+			if status := w.sentHeader.Get("Cache-Status"); w.body.String() != "1" || !strings.Contains(status, "; hit;") {
+				t.Errorf("a later request got %q, %s, want a hit from fetch 1", w.body.String(), status)
+			}
+		})
+	}
 }

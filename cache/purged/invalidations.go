@@ -145,7 +145,7 @@ func (v *invalidations) listUnswept(swept uint64) (all []invalidation) {
 func (g *generations) invalidate(hashes []uint64, kept *store.Meta, since uint64) (order uint64, ok bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	ok = kept == nil || g.match(kept, since) == match{}
+	ok = kept == nil || !g.changedSince(kept, since)
 	order = g.order.Load() + 1
 	for _, hash := range hashes {
 		e := invalidation{hash: hash, order: order}
