@@ -345,6 +345,14 @@ func TestSweepMissesNothing(t *testing.T) {
 			}
 		})
 	}
+	// The writers can fill segments faster than a sweep with pauses visits them, and then it never ends.
+	sweep := func(s Sweep) {
+		began := time.Now()
+		s.Hurry = func() bool { return time.Since(began) > 200*time.Millisecond }
+		if err := b.Sweep(ctx, s); err != nil {
+			t.Fatal(err)
+		}
+	}
 	rng := rand.New(rand.NewPCG(1, 7))
 	deadline := time.Now().Add(30 * time.Second)
 	for round := 0; round < 8 || b.stats.promotions.Load() < 20 && time.Now().Before(deadline); round++ {
@@ -357,9 +365,7 @@ func TestSweepMissesNothing(t *testing.T) {
 		for k := range before {
 			before[k] = purged[k].Load()
 		}
-		if err := b.Sweep(ctx, Sweep{Memory: metaOnly(check), Disk: check, Match: matchBy(check), Removed: func(*Names) {}, Order: order.Load()}); err != nil {
-			t.Fatal(err)
-		}
+		sweep(Sweep{Memory: metaOnly(check), Disk: check, Match: matchBy(check), Removed: func(*Names) {}, Order: order.Load()})
 		verify := func(where string) func(*Meta) *Meta {
 			return func(m *Meta) *Meta {
 				if m.Order < before[m.URL] {
@@ -368,9 +374,7 @@ func TestSweepMissesNothing(t *testing.T) {
 				return m
 			}
 		}
-		if err := b.Sweep(ctx, Sweep{Memory: metaOnly(verify("memory")), Disk: verify("disk"), Order: 1 << 40}); err != nil {
-			t.Fatal(err)
-		}
+		sweep(Sweep{Memory: metaOnly(verify("memory")), Disk: verify("disk"), Order: 1 << 40})
 	}
 	cancel()
 	group.Wait()
