@@ -84,7 +84,8 @@ dns:
 	}
 }
 
-// start starts the nodes that are not running, and waits until each node's DNS server lists all nodes.
+// start starts the nodes that are not running, and waits until each node's DNS server lists all nodes
+// and none is fenced.
 func (f *certFleet) start() *certFleet {
 	f.t.Helper()
 	for _, n := range f.nodes {
@@ -94,6 +95,7 @@ func (f *certFleet) start() *certFleet {
 	}
 	for _, n := range f.nodes {
 		eventually(f.t, "all nodes are in the DNS of "+n.name, func() bool { return len(f.dnsAddresses(n)) == len(f.nodes) })
+		awaitMetric(f.t, n.node, 0, "edge_purge_fenced")
 	}
 	return f
 }

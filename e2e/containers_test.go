@@ -278,13 +278,17 @@ func (d *docker) testCompose(t *testing.T) {
 	t.Run("down", func(t *testing.T) { (&compose{d, t}).testDown() })
 }
 
-// awaitSteering waits until every DNS server sends each site's clients to that site's node.
+// awaitSteering waits until every DNS server sends each site's clients to that site's node, and no node
+// is fenced.
 func (c *compose) awaitSteering() {
 	c.t.Helper()
 	for server := range composeNodes {
 		for site, address := range composeNodes {
 			eventuallyWithin(c.t, 2*waitTimeout, server+" sends clients of "+site+" there", func() bool { return c.resolve(server, site) == address })
 		}
+	}
+	for node := range composeNodes {
+		eventually(c.t, node+" is not fenced", func() bool { return c.metric(node, "edge_purge_fenced") == 0 })
 	}
 }
 
@@ -395,9 +399,11 @@ func (c *compose) warmCaches(path string) {
 	}
 }
 
-// fenceCount returns how often a node has been fenced since it started, or -1 if the metric is
-// unavailable.
-func (c *compose) fenceCount(node string) int {
+// fenceCount returns how often a node has been fenced since it started.
+func (c *compose) fenceCount(node string) int { return c.metric(node, "edge_purge_fences_total") }
+
+// metric returns a node's metric, or -1 if it is unavailable.
+func (c *compose) metric(node, name string) int {
 	req, err := http.NewRequest("GET", "http://"+composeNodes[node]+":8081/metrics", nil)
 	if err != nil {
 		c.t.Fatal(err)
@@ -410,7 +416,7 @@ func (c *compose) fenceCount(node string) int {
 	}
 	defer resp.Body.Close()
 	text, _ := io.ReadAll(resp.Body)
-	m := regexp.MustCompile(`(?m)^edge_purge_fences_total (\d+)$`).FindSubmatch(text)
+	m := regexp.MustCompile(`(?m)^` + name + ` (\d+)$`).FindSubmatch(text)
 	if m == nil {
 		return -1
 	}
