@@ -279,3 +279,52 @@ func TestRevalidationKeepsArrivingSlice(t *testing.T) {
 		})
 	}
 }
+
+// A miss hangs and then fails. Meanwhile another fetch stores the page, which goes stale.
+func TestFollowersOfFailedMissGetTheirStaleResponse(t *testing.T) {
+	for name, tc := range map[string]struct {
+		directive        string
+		purged           bool
+		status, requests int
+	}{
+		"within stale-if-error": {directive: "stale-if-error=600", status: 200, requests: 1},
+		"beyond stale-if-error": {directive: "stale-if-error=5", status: 502},
+		"must-revalidate":       {directive: "must-revalidate", status: 502},
+		"purged meanwhile":      {directive: "stale-if-error=600", purged: true, status: 502},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withAndWithoutDisk(t, func(t *testing.T, disk bool) {
+				b := newFixture(t, route.Host{}, disk)
+				failLate := func(*http.Request) (*http.Response, error) {
+					time.Sleep(10 * time.Second)
+					return nil, io.ErrUnexpectedEOF
+				}
+				var clients sync.WaitGroup
+				b.setOrigin(failLate)
+				b.startGet(&clients, new(recorder), "/a")
+				b.setOrigin(originResponse(200, strings.NewReader("page"), 4, "ETag", `"1"`, "Cache-Control", "max-age=1, stale-while-revalidate=0, "+tc.directive))
+				b.startGet(&clients, new(recorder), "/a", ownFetch)
+				time.Sleep(2 * time.Second)
+
+				b.setOrigin(failLate)
+				var followers []*recorder
+				for range 5 {
+					followers = append(followers, b.startGet(&clients, new(recorder), "/a"))
+				}
+				b.wantOriginRequests(2)
+				if tc.purged {
+					if err := b.runStoryStep("purge", "url /a", nil, nil); err != nil {
+						t.Fatal(err)
+					}
+				}
+				clients.Wait()
+				for _, w := range followers {
+					if w.status != tc.status || (w.body.String() == "page") != (tc.status == 200) {
+						t.Errorf("a follower got %d %q, want %d", w.status, &w.body, tc.status)
+					}
+				}
+				b.wantOriginRequests(tc.requests)
+			})
+		})
+	}
+}
