@@ -6,8 +6,11 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
+
+	"edgecdn/cluster"
 )
 
 func TestPrivateRangeIsRequestedOnce(t *testing.T) {
@@ -98,4 +101,31 @@ func TestOwnerSendsOneContentRange(t *testing.T) {
 		t.Errorf("got %.20q, want %q", got, want)
 	}
 	s.expectFetches(1)
+}
+
+// The first node takes the second for the owner, which is waiting for the whole body from the third.
+func TestRangeThatCannotJoinAFetchStaysARange(t *testing.T) {
+	ranges := make(chan string, 10)
+	release := make(chan struct{})
+	s := newSite(t, "", func(w http.ResponseWriter, r *http.Request) {
+		ranges <- r.Header.Get("Range")
+		<-release
+		serveFile(`"1"`, "hello")(w, r)
+	}, "fra", "fra", "fra")
+	first, second, third := s.nodes[0], s.nodes[1], s.nodes[2]
+	drain := func(m *cluster.Member) { m.Phase = cluster.Draining }
+	first.editMember(first, drain)
+	first.editMember(third, drain)
+	second.editMember(first, drain)
+	second.editMember(second, drain)
+
+	var clients sync.WaitGroup
+	clients.Go(func() { second.expectBody("hello") })
+	<-ranges
+	clients.Go(func() { first.expectBody("el", "Range: bytes=1-2") })
+	if got, want := <-ranges, "bytes=0-1048575"; got != want {
+		t.Errorf("the origin got the range %q, want %q", got, want)
+	}
+	close(release)
+	clients.Wait()
 }
