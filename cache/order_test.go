@@ -282,19 +282,29 @@ func TestRevalidationKeepsArrivingSlice(t *testing.T) {
 
 // A miss hangs and then fails. Meanwhile another fetch stores the page, which goes stale.
 func TestFollowersOfFailedMissGetTheirStaleResponse(t *testing.T) {
+	purge := func(b *fixture) {
+		if err := b.runStoryStep("purge", "url /a", nil, nil); err != nil {
+			b.t.Fatal(err)
+		}
+	}
+	retire := func(b *fixture) { b.cache.Retire(func(Invalidation) {}) }
 	for name, tc := range map[string]struct {
-		directive        string
-		purged           bool
-		status, requests int
+		directive string
+		meanwhile func(*fixture)
+		size      int64
+		status    int
 	}{
-		"within stale-if-error": {directive: "stale-if-error=600", status: 200, requests: 1},
-		"beyond stale-if-error": {directive: "stale-if-error=5", status: 502},
-		"must-revalidate":       {directive: "must-revalidate", status: 502},
-		"purged meanwhile":      {directive: "stale-if-error=600", purged: true, status: 502},
+		"within stale-if-error": {"stale-if-error=600", nil, 4, 200},
+		"sliced":                {"stale-if-error=600", nil, sliceThreshold + 1, 200},
+		"beyond stale-if-error": {"stale-if-error=5", nil, 4, 502},
+		"must-revalidate":       {"must-revalidate", nil, 4, 502},
+		"purged":                {"stale-if-error=600", purge, 4, 502},
+		"during a restart":      {"stale-if-error=600", retire, 4, 502},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withAndWithoutDisk(t, func(t *testing.T, disk bool) {
-				b := newFixture(t, route.Host{}, disk)
+				b, o := newRangeFixture(t, tc.size, disk)
+				o.cacheControl = "max-age=1, stale-while-revalidate=0, " + tc.directive
 				failLate := func(*http.Request) (*http.Response, error) {
 					time.Sleep(10 * time.Second)
 					return nil, io.ErrUnexpectedEOF
@@ -302,28 +312,24 @@ func TestFollowersOfFailedMissGetTheirStaleResponse(t *testing.T) {
 				var clients sync.WaitGroup
 				b.setOrigin(failLate)
 				b.startGet(&clients, new(recorder), "/a")
-				b.setOrigin(originResponse(200, strings.NewReader("page"), 4, "ETag", `"1"`, "Cache-Control", "max-age=1, stale-while-revalidate=0, "+tc.directive))
+				b.setOrigin(o.respond)
 				b.startGet(&clients, new(recorder), "/a", ownFetch)
 				time.Sleep(2 * time.Second)
 
-				b.setOrigin(failLate)
-				var followers []*recorder
-				for range 5 {
-					followers = append(followers, b.startGet(&clients, new(recorder), "/a"))
-				}
-				b.wantOriginRequests(2)
-				if tc.purged {
-					if err := b.runStoryStep("purge", "url /a", nil, nil); err != nil {
-						t.Fatal(err)
-					}
+				b.setOrigin(func(r *http.Request) (*http.Response, error) {
+					t.Error("the failing origin got another request, want none")
+					return failLate(r)
+				})
+				follower := b.startGet(&clients, new(recorder), "/a")
+				if tc.meanwhile != nil {
+					tc.meanwhile(b)
 				}
 				clients.Wait()
-				for _, w := range followers {
-					if w.status != tc.status || (w.body.String() == "page") != (tc.status == 200) {
-						t.Errorf("a follower got %d %q, want %d", w.status, &w.body, tc.status)
-					}
+				cacheStatus := follower.header.Get("Cache-Status")
+				gotStale := bytes.Equal(follower.body.Bytes(), o.bytes(0, tc.size)) && strings.Contains(cacheStatus, "detail=stale-if-error")
+				if follower.status != tc.status || gotStale != (tc.status == 200) {
+					t.Errorf("the follower got %d with %d bytes and %q, want %d", follower.status, follower.body.Len(), cacheStatus, tc.status)
 				}
-				b.wantOriginRequests(tc.requests)
 			})
 		})
 	}

@@ -1,13 +1,15 @@
 package cache
 
-// requeue.go gives a follower another attempt if it has what its failed leader lacked: a ticket, or a stale response.
+// requeue.go spares a follower its leader's error if it has what the leader lacked: a ticket, or a stale response.
 
 import (
 	"errors"
 	"time"
 
 	"edgecdn/cache/policy"
+	"edgecdn/internal/reason"
 	"edgecdn/internal/ticket"
+	"edgecdn/message"
 )
 
 // failOrRequeue serves a request whose fill has failed, or reports true to repeat the lookup. found is the
@@ -17,24 +19,29 @@ func (x *exchange) failOrRequeue(f *fill, leader bool, found *policy.Response) b
 		x.r.Requeued = true
 		return true
 	}
-	if !leader && x.hasStaleThatFillLacked(f, found) {
-		return true
+	if leader || !x.sendStaleThatFillLacked(f, found) {
+		x.failFetch(f.err)
 	}
-	x.failFetch(f.err)
 	return false
 }
 
-// hasStaleThatFillLacked reports whether a response within stale-if-error was stored after f began and before the
-// request joined it, and is still there.
-func (x *exchange) hasStaleThatFillLacked(f *fill, found *policy.Response) bool {
+// sendStaleThatFillLacked sends a response within stale-if-error that was stored after f began and before the
+// request joined it. It reports whether it did. A retired cache may have missed a purge, so it sends none.
+func (x *exchange) sendStaleThatFillLacked(f *fill, found *policy.Response) bool {
 	now := time.Now().UnixNano()
 	usable := func(p *policy.Response) bool { return p != nil && p.UsableOnError(now) }
-	if !usable(found) || usable(f.lookup.resp) {
+	if !usable(found) || usable(f.lookup.resp) || x.cache.retired.Load() {
 		return false
 	}
-	current := x.cache.find(x.r)
-	defer current.close()
-	return usable(current.resp)
+	current := new(x.cache.find(x.r)) // found may have been purged, withdrawn or replaced
+	if !usable(current.resp) || x.unsuitableReason(current.resp) != reason.None || !x.hasAllSlices(current, x.cache.has) {
+		current.close()
+		return false
+	}
+	x.cache.stats.StaleOnError.Add(1)
+	x.fillFwd, x.fillStatus = message.FwdStale, 0
+	again := x.sendLookupResult(current, now, reason.StaleIfError)
+	return !again
 }
 
 // outranks reports whether f should take the place of a fill that it would otherwise join. Requeued

@@ -120,12 +120,14 @@ func TestRangeThatCannotJoinAFetchStaysARange(t *testing.T) {
 	second.editMember(second, drain)
 
 	var clients sync.WaitGroup
+	defer clients.Wait()
+	defer close(release)
 	clients.Go(func() { second.expectBody("hello") })
+	eventually(t, "the origin has the first request", func() bool { return len(ranges) == 1 })
 	<-ranges
 	clients.Go(func() { first.expectBody("el", "Range: bytes=1-2") })
+	eventually(t, "the origin has the second request", func() bool { return len(ranges) == 1 })
 	if got, want := <-ranges, "bytes=0-1048575"; got != want {
 		t.Errorf("the origin got the range %q, want %q", got, want)
 	}
-	close(release)
-	clients.Wait()
 }
