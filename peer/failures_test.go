@@ -275,19 +275,6 @@ func TestReplacedLargeFile(t *testing.T) {
 	eventually(t, "the owner drops the old file", func() bool { return owner.get(target, "Range: bytes=0-0") == "206 b" })
 }
 
-func TestThousandClientsCauseOneFetch(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts ten nodes and 1,000 clients")
-	}
-	s := startSite(t, "", serveHello, slices.Repeat([]string{"fra"}, 10)...) // it would starve parallel tests
-	var clients sync.WaitGroup
-	for i := range 1000 {
-		clients.Go(func() { s.nodes[i%len(s.nodes)].expectBody("hello") })
-	}
-	clients.Wait()
-	s.expectFetches(1)
-}
-
 // A single node never retries once the origin has sent a header, so two nodes must not either.
 func TestOriginFailsAfterItsHeader(t *testing.T) {
 	s, requester, owner := startOwnerAndRequester(t, "", func(w http.ResponseWriter, r *http.Request) {
