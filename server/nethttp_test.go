@@ -25,7 +25,8 @@ type scenario struct {
 	fields          []string
 	trailer         http.Header
 	handler         http.HandlerFunc
-	knownDifference string // how edge deliberately differs from net/http
+	equivalent      http.HandlerFunc // what net/http runs instead, if its response to handler depends on the Go version
+	knownDifference string           // how edge deliberately differs from net/http
 }
 
 func flush(w http.ResponseWriter) { _ = http.NewResponseController(w).Flush() }
@@ -91,7 +92,7 @@ var scenarios = []scenario{
 		w.Header().Set("Transfer-Encoding", "chunked")
 		w.Header().Set("Upgrade", "h2c")
 		w.Header().Set("Proxy-Connection", "close")
-	}, knownDifference: "fields of the connection that the handler sets"},
+	}, equivalent: func(http.ResponseWriter, *http.Request) {}},
 	{name: "large header", handler: func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Large", strings.Repeat("y\x80", 20_000))
 	}},
@@ -209,12 +210,12 @@ func (s *scenario) run(t *testing.T, client *http.Client, base string) (got obse
 }
 
 // Over HTTP/2 and HTTP/3, a handler produces the same response as under the HTTP/2 server of net/http,
-// unless scenario.differs is set. Package h1 has the comparison for HTTP/1.1.
+// unless scenario.knownDifference is set. Package h1 has the comparison for HTTP/1.1.
 func TestResponsesMatchNetHTTP(t *testing.T) {
-	var current atomic.Pointer[scenario]
+	var current atomic.Pointer[http.HandlerFunc]
 	handler := func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "text/plain")
-		current.Load().handler(w, r)
+		current.Load().ServeHTTP(w, r)
 	}
 	reference := httptest.NewUnstartedServer(http.HandlerFunc(handler))
 	reference.EnableHTTP2 = true
@@ -227,8 +228,12 @@ func TestResponsesMatchNetHTTP(t *testing.T) {
 	e := start(t, setup{handler: handler})
 	clients := []*client{e.h2(), e.h3()}
 	for _, s := range scenarios {
-		current.Store(&s)
+		current.Store(&s.handler)
+		if s.equivalent != nil {
+			current.Store(&s.equivalent)
+		}
 		want := s.run(t, peer, reference.URL)
+		current.Store(&s.handler)
 		for _, c := range clients {
 			t.Run(s.name+" over "+c.name, func(t *testing.T) {
 				diff := cmp.Diff(want, s.run(t, c.Client, c.baseURL))
