@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -70,6 +71,24 @@ func TestCallSizeLimits(t *testing.T) {
 			if err := client.Call(t.Context(), "b", cluster.Request{Body: strings.Repeat("x", size)}, nil); err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("%d bytes: %v, want %q", size, err, want)
 			}
+		}
+	})
+}
+
+// A shared fetch carries each of the visitor's headers, and header_fields allows up to 10,000.
+func TestCallWithManyHeaders(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var network clustertest.Network
+		serve(t, network.Node("b"), func(w http.ResponseWriter, r *http.Request) {
+			json.NewEncoder(w).Encode(len(r.Header["Edge-Field"]))
+		})
+		const want = 10_000
+		header := http.Header{"Edge-Field": slices.Repeat([]string{"x-name:value"}, want)}
+		client := cluster.NewClient(network.Node("a"), testProtocol)
+		var got int
+		err := client.Call(t.Context(), "b", cluster.Request{Header: header}, &got)
+		if err != nil || got != want {
+			t.Errorf("got %d headers and error %v, want %d headers", got, err, want)
 		}
 	})
 }

@@ -47,6 +47,7 @@ func (s *Server) Serve(ctx context.Context, handler http.Handler) {
 			}
 		},
 	}
+	limitHeadersOnlyBySize(server)
 	defer context.AfterFunc(ctx, func() { _ = s.listener.Close() })()
 	_ = server.Serve(s.listener) // fails only when the listener is closed
 	// After a handover, calls in flight finish and callers reconnect to the new process.
