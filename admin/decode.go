@@ -198,7 +198,8 @@ func (p *purgeBody) targetPath(field string, target int) string {
 // eachField calls field for the fields of a JSON object, in order. json.Unmarshal would ignore the case
 // of names and accept duplicates. A leading byte order mark is skipped (RFC 8259 8.1).
 func eachField(raw []byte, field func(name string, raw json.RawMessage, duplicate bool)) error {
-	d := json.NewDecoder(bytes.NewReader(bytes.TrimPrefix(raw, []byte("\ufeff"))))
+	raw = bytes.TrimPrefix(raw, []byte("\ufeff"))
+	d := json.NewDecoder(bytes.NewReader(raw))
 	if t, err := d.Token(); err != nil || t != json.Delim('{') {
 		return errSyntax
 	}
@@ -211,7 +212,7 @@ func eachField(raw []byte, field func(name string, raw json.RawMessage, duplicat
 			err = d.Decode(&value)
 		}
 		if err != nil || !ok {
-			return fmt.Errorf("%w: %w", errSyntax, err)
+			return syntaxError(raw)
 		}
 		if len(seen) < fieldErrorsMax {
 			field(name, value, seen[name])
@@ -219,12 +220,18 @@ func eachField(raw []byte, field func(name string, raw json.RawMessage, duplicat
 		}
 	}
 	if _, err := d.Token(); err != nil { // the closing brace
-		return fmt.Errorf("%w: %w", errSyntax, err)
+		return syntaxError(raw)
 	}
 	if _, err := d.Token(); err != io.EOF {
 		return fmt.Errorf("%w: unexpected data after the object", errSyntax)
 	}
 	return nil
+}
+
+// syntaxError describes the first mistake in malformed JSON. After Token, a json.Decoder can name the wrong cause.
+func syntaxError(raw []byte) error {
+	cause := json.Unmarshal(raw, new(struct{}))
+	return fmt.Errorf("%w: %w", errSyntax, cause)
 }
 
 func decodeString(raw json.RawMessage) (text string, ok bool) {

@@ -88,6 +88,8 @@ func TestPurgeIsRefused(t *testing.T) {
 		{"not JSON", `urls=x`, 400, "a single JSON object"},
 		{"a mark and nothing", "\ufeff", 400, "a single JSON object"},
 		{"cut off", `{"urls":["http://a/"]`, 400, "a single JSON object"},
+		{"a comma after the last URL", `{"urls":["http://a/",]}`, 400, "']' looking for beginning of value"},
+		{"a comma after the last field", `{"all":true,}`, 400, "'}' looking for beginning of object key"},
 		{"two objects", `{"all":true}{"all":true}`, 400, "unexpected data after"},
 		{"a list", `[]`, 400, "a single JSON object"},
 		{"nothing named", `{}`, 422, "nothing to purge: specify"},
