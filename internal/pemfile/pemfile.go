@@ -203,6 +203,11 @@ func KeyPair(certificates, keys File) (tls.Certificate, error) {
 	case !found:
 		return tls.Certificate{}, keys.missingError("private key")
 	}
+	for i, der := range chain {
+		if _, err := x509.ParseCertificate(der); err != nil {
+			return tls.Certificate{}, textfile.ErrorAt(certificates.Name, 0, fmt.Errorf("certificate %d is unreadable: %w", i+1, err))
+		}
+	}
 	return tls.Certificate{}, textfile.ErrorAt(keys.Name, 0, fmt.Errorf("the private key does not match any certificate in %s", certificates.Name))
 }
 

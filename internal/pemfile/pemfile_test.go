@@ -145,6 +145,7 @@ func TestErrorMessages(t *testing.T) {
 		{"0\x82\x04\x1c\x02\x01\x03more of it", leaf.key, "CERT: is in PKCS #12: convert it to PEM with: openssl pkcs12 -in CERT -nodes -out CERT.pem"},
 		{block("PKCS7"), leaf.key, "CERT: is in PKCS #7: convert it with: openssl pkcs7 -in CERT -print_certs -out CERT.pem"},
 		{leaf.pem, block("ENCRYPTED PRIVATE KEY"), "KEY: the private key is encrypted with a passphrase: decrypt it with: openssl pkey -in KEY -out KEY.pem"},
+		{"-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n" + other.pem, leaf.key, "CERT: certificate 1 is unreadable: x509: malformed certificate"},
 		{leaf.pem, other.key, "KEY: the private key does not match any certificate in CERT"},
 		{leaf.key, leaf.pem, "CERT: contains no readable certificate in PEM format, only PRIVATE KEY"},
 		{leaf.pem, leaf.pem, "KEY: contains no readable private key in PEM format, only CERTIFICATE"},
