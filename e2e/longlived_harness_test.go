@@ -3,12 +3,12 @@ package e2e
 import (
 	"bufio"
 	"context"
-	"crypto/tls"
 	"encoding/binary"
 	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httptrace"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -19,7 +19,6 @@ import (
 	"github.com/gobwas/ws/wsutil"
 	gorilla "github.com/gorilla/websocket"
 	"github.com/tmaxmax/go-sse"
-	"golang.org/x/net/http2"
 )
 
 // longLivedOrigin serves WebSockets (with gorilla and coder), server-sent events (with go-sse) and an
@@ -228,15 +227,10 @@ func dialDuplex(t *testing.T, n *node, protocol, method, path, first string, fie
 	for i := 0; i < len(fields); i += 2 {
 		req.Header.Set(fields[i], fields[i+1])
 	}
-	if method == "CONNECT" && protocol == "h2" { // net/http refuses to send :protocol
-		config := clientTLSConfig(t, n)
-		config.NextProtos = []string{"h2"}
-		conn, err := tls.Dial("tcp", n.https, config)
-		noError(t, err)
-		//lint:ignore SA1019 net/http refuses the field :protocol, which extended CONNECT needs.
-		c.Transport, err = new(http2.Transport).NewClientConn(conn)
-		noError(t, err)
-		req.Header.Set(":protocol", "websocket")
+	if method == "CONNECT" && protocol == "h2" {
+		// net/http can send :protocol, but refuses it in the check that precedes the choice of a connection.
+		addProtocol := func(httptrace.GotConnInfo) { req.Header.Set(":protocol", "websocket") }
+		req = req.WithContext(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: addProtocol}))
 	} else if method == "CONNECT" {
 		req.Proto = "websocket"
 	}

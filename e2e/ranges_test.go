@@ -78,7 +78,7 @@ func seededBytes(size int) []byte {
 var rangeFiles = map[string]int{"small.bin": 900_000, "large.bin": 5 << 20}
 
 func TestManyRanges(t *testing.T) {
-	t.Parallel()
+	t.Setenv("GODEBUG", "httpservecontentmaxranges=0") // otherwise the test's origin ignores more than 200 ranges
 	const count, length = 256, 100
 	content := string(seededBytes(rangeFiles["large.bin"]))
 	n := startRangeSite(t, "small.bin", content[:rangeFiles["small.bin"]], "large.bin", content)
