@@ -121,7 +121,7 @@ func (f File) Certificates() (all []*x509.Certificate, err error) {
 		}
 	}
 	if len(all) == 0 {
-		return nil, f.missingError("certificate")
+		return nil, f.withParseError(f.missingError("certificate"))
 	}
 	return all, nil
 }
@@ -203,12 +203,21 @@ func KeyPair(certificates, keys File) (tls.Certificate, error) {
 	case !found:
 		return tls.Certificate{}, keys.missingError("private key")
 	}
-	for i, der := range chain {
-		if _, err := x509.ParseCertificate(der); err != nil {
-			return tls.Certificate{}, textfile.ErrorAt(certificates.Name, 0, fmt.Errorf("certificate %d is unreadable: %w", i+1, err))
+	mismatch := fmt.Errorf("the private key does not match any certificate in %s", certificates.Name)
+	return tls.Certificate{}, textfile.ErrorAt(keys.Name, 0, certificates.withParseError(mismatch))
+}
+
+// withParseError adds to err why the first unreadable certificate was skipped, if there is one.
+func (f File) withParseError(err error) error {
+	for _, b := range f.blocks() {
+		if b.Type != certificateBlock {
+			continue
+		}
+		if _, cause := x509.ParseCertificate(b.Bytes); cause != nil {
+			return fmt.Errorf("%w; an unreadable certificate was skipped: %w", err, cause)
 		}
 	}
-	return tls.Certificate{}, textfile.ErrorAt(keys.Name, 0, fmt.Errorf("the private key does not match any certificate in %s", certificates.Name))
+	return err
 }
 
 // orderChain returns the chain starting with chain[first], with each certificate followed by its

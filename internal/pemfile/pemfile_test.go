@@ -21,6 +21,8 @@ import (
 	"edgecdn/internal/textfiletest"
 )
 
+const unreadableCertificate = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"
+
 // testCert is a certificate and its key, both parsed and PEM-encoded.
 type testCert struct {
 	certificate *x509.Certificate
@@ -145,7 +147,7 @@ func TestErrorMessages(t *testing.T) {
 		{"0\x82\x04\x1c\x02\x01\x03more of it", leaf.key, "CERT: is in PKCS #12: convert it to PEM with: openssl pkcs12 -in CERT -nodes -out CERT.pem"},
 		{block("PKCS7"), leaf.key, "CERT: is in PKCS #7: convert it with: openssl pkcs7 -in CERT -print_certs -out CERT.pem"},
 		{leaf.pem, block("ENCRYPTED PRIVATE KEY"), "KEY: the private key is encrypted with a passphrase: decrypt it with: openssl pkey -in KEY -out KEY.pem"},
-		{"-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n" + other.pem, leaf.key, "CERT: certificate 1 is unreadable: x509: malformed certificate"},
+		{unreadableCertificate + other.pem, leaf.key, "KEY: the private key does not match any certificate in CERT; an unreadable certificate was skipped: x509: malformed certificate"},
 		{leaf.pem, other.key, "KEY: the private key does not match any certificate in CERT"},
 		{leaf.key, leaf.pem, "CERT: contains no readable certificate in PEM format, only PRIVATE KEY"},
 		{leaf.pem, leaf.pem, "KEY: contains no readable private key in PEM format, only CERTIFICATE"},
@@ -201,5 +203,13 @@ func TestRandomFileVariants(t *testing.T) {
 		if pair, err := Load(file, file); err != nil || len(pair.Certificate) != 2 || !pair.Leaf.Equal(leaf.certificate) {
 			t.Fatalf("%q: %v", text, err)
 		}
+	}
+}
+
+func TestErrorForUnreadableCAGivesCause(t *testing.T) {
+	const want = "x509: malformed certificate"
+	_, err := File{Name: "ca.pem", Text: []byte(unreadableCertificate)}.Certificates()
+	if err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("got %v, want an error with %q", err, want)
 	}
 }
