@@ -37,7 +37,11 @@ func buildWithClock(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	original := filepath.Join(strings.TrimSpace(string(root)), "src", "time", "time.go")
+	// A downloaded Go is in the module cache, whose paths an overlay cannot name.
+	linkedRoot := filepath.Join(t.TempDir(), "go")
+	noError(t, os.Symlink(strings.TrimSpace(string(root)), linkedRoot))
+	t.Setenv("GOROOT", linkedRoot)
+	original := filepath.Join(linkedRoot, "src", "time", "time.go")
 	text, err := os.ReadFile(original)
 	if err != nil {
 		t.Fatal(err)
