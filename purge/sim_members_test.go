@@ -156,7 +156,9 @@ func (s *sim) recordGuaranteeForAll(by *simNode, p *simPurge, departed map[strin
 		return departed[n.name] && n.up && n.machine.synced && !n.machine.isAppliedOrInFlight(p.source)
 	})
 	for _, member := range s.nodes {
-		if member != by && !by.reachable[member.name] {
+		// A peer that still seems reachable may be a new process, which has told this node nothing.
+		hasMet := by.reachable[member.name] && member.reachable[by.name]
+		if member != by && !hasMet {
 			continue
 		}
 		for name := range member.members {

@@ -259,6 +259,11 @@ func TestSimulationOfTurnover(t *testing.T) {
 	simulateTurnover(t, first, seeds)
 }
 
+// In this seed, a peer is replaced unnoticed, and the replacement learns of members that no receipt lists.
+func TestTurnoverWithUnnoticedReplacement(t *testing.T) {
+	simulateTurnover(t, 216556067646228, 1)
+}
+
 func TestSoakTurnover(t *testing.T) {
 	if os.Getenv("EDGE_SOAK") == "" {
 		t.Skip("EDGE_SOAK is not set")
