@@ -3,6 +3,9 @@ package purge
 import (
 	"maps"
 	"slices"
+	"strings"
+	"testing"
+	"time"
 )
 
 func (s *sim) updateMembers(n *simNode) {
@@ -156,12 +159,7 @@ func (s *sim) recordGuaranteeForAll(by *simNode, p *simPurge, departed map[strin
 		return departed[n.name] && n.up && n.machine.synced && !n.machine.isAppliedOrInFlight(p.source)
 	})
 	for _, member := range s.nodes {
-		// A peer that still seems reachable may be a new process, which has told this node nothing.
-		hasMet := by.reachable[member.name] && member.reachable[by.name]
-		if member != by && !hasMet {
-			continue
-		}
-		for name := range member.members {
+		for name := range by.membersOwedBy(member) {
 			covered := *p
 			if n := s.byName[name]; departed[name] && returnedEarlier {
 				continue
@@ -174,5 +172,34 @@ func (s *sim) recordGuaranteeForAll(by *simNode, p *simPurge, departed map[strin
 			}
 			s.recordPurgeGuarantee(name, &covered)
 		}
+	}
+}
+
+// membersOwedBy returns the members that n should have learned from a node. A peer that still seems
+// reachable may be a new process, which has told n nothing. Then only what its predecessor knew counts.
+func (n *simNode) membersOwedBy(other *simNode) map[string]bool {
+	switch {
+	case other == n:
+		return n.members
+	case !n.reachable[other.name]:
+		return nil
+	case other.reachable[n.name]:
+		return other.members
+	}
+	return other.membersAtStop[n.name]
+}
+
+// The model must notice a receipt that omits a member, even if the peer that knew it has just restarted.
+func TestSimulationCoversMembersOfRestartedPeer(t *testing.T) {
+	s := newWarmSim(t, 3)
+	s.partition(2)
+	s.run(s.now + 4*time.Second)
+	delete(s.nodes[0].members, s.nodes[2].name)
+	s.mustPurge(0)
+	s.run(s.now + time.Second)
+	s.handOver(1)
+	s.checkReceipts(s.nodes[0])
+	if want := "n02 serves"; !strings.Contains(s.failure, want) {
+		t.Errorf("the failure is %q, want %q in it", s.failure, want)
 	}
 }

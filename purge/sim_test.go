@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"testing"
 	"time"
@@ -43,6 +44,8 @@ type simNode struct {
 	restoredFromSnapshot   bool                   // restored from a snapshot, so it may have lost confirmed purges
 	lastCheckedMessage     *byte
 	busyUntil              time.Duration // when its queued head writes finish
+	// membersAtStop holds, for each peer, the members known to the last process that stopped while reaching it.
+	membersAtStop map[string]map[string]bool
 }
 
 type simEvent struct {
@@ -139,6 +142,7 @@ func (s *sim) addNode() *simNode {
 		name: fmt.Sprintf("n%02d", len(s.nodes)), fsys: newMemFS(s.rng.Uint64()), disk: &simDisk{},
 		reachable: map[string]bool{}, reportedPositions: map[Incarnation]uint64{},
 		reportedCatchUpTargets: map[Incarnation]uint64{}, evictedLogs: map[Incarnation]uint64{},
+		membersAtStop: map[string]map[string]bool{},
 	}
 	s.nodes = append(s.nodes, n)
 	s.byName[n.name], s.guaranteedPurgeTimes[n.name] = n, &[simURLs]int{}
@@ -228,6 +232,9 @@ func (s *sim) crash(n *simNode, power bool) {
 	n.up, n.batch = false, nil
 	n.fsys = n.fsys.restart(power)
 	for _, other := range s.nodes {
+		if n.reachable[other.name] {
+			n.membersAtStop[other.name] = maps.Clone(n.members)
+		}
 		s.updateLink(n, other)
 	}
 }
