@@ -167,7 +167,7 @@ func (s *sim) recordGuaranteeForAll(by *simNode, p *simPurge, departed map[strin
 				covered.createdAt = min(p.createdAt, n.startedAt)
 			}
 			if s.turnover != nil && departed[name] {
-				s.turnover.promise(name, p, covered.createdAt)
+				s.turnover.promise(by, name, p, covered.createdAt)
 				continue
 			}
 			s.recordPurgeGuarantee(name, &covered)

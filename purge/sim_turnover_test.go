@@ -4,7 +4,7 @@ package purge
 //
 // A node that a receipt lists as applied or fenced must never serve the purged content. Nor may a node that
 // had left or was gone, with the manual's exceptions: a wait has ended through edge nodes gone or release, or
-// because an empty disk took the place of a member.
+// because an empty disk took the place of a member; or such a disk hides a member from the receipt.
 
 import (
 	"fmt"
@@ -43,12 +43,28 @@ func newTurnover(s *sim) *simTurnover {
 
 func (n *simNode) waitsForPeers() bool { return !n.machine.synced && n.machine.syncTargets == nil }
 
-func (s *simTurnover) promise(node string, p *simPurge, before int) {
+func (s *simTurnover) promise(by *simNode, node string, p *simPurge, before int) {
 	key := simPromise{node, p}
-	if !s.forked && s.promises[key] < before {
-		s.promises[key] = before
-		s.counts["promises for absent nodes"]++
+	if s.forked || s.promises[key] >= before {
+		return
 	}
+	if s.emptyDiskHidesMember(by, p) {
+		s.counts["receipts with a hidden member"]++
+		return
+	}
+	s.promises[key] = before
+	s.counts["promises for absent nodes"]++
+}
+
+// emptyDiskHidesMember reports whether a receipt relies on an empty disk, and so omits a synced node that
+// lacks the purge. That node lifts the fence of any that returns to it.
+func (s *simTurnover) emptyDiskHidesMember(by *simNode, p *simPurge) bool {
+	reliesOnEmptyDisk := slices.ContainsFunc(s.nodes, func(n *simNode) bool {
+		return s.emptyDisk[n.name] && (n == by || by.reachable[n.name])
+	})
+	return reliesOnEmptyDisk && slices.ContainsFunc(s.nodes, func(n *simNode) bool {
+		return !by.members[n.name] && n.up && n.machine.synced && !n.machine.isAppliedOrInFlight(p.source)
+	})
 }
 
 // excuse gives up the purges that n does not know.
@@ -262,6 +278,40 @@ func TestSimulationOfTurnover(t *testing.T) {
 // In this seed, a peer is replaced unnoticed, and the replacement learns of members that no receipt lists.
 func TestTurnoverWithUnnoticedReplacement(t *testing.T) {
 	simulateTurnover(t, 216556067646228, 1)
+}
+
+// In this seed, a returning node reaches only an empty disk, which cannot name the member that was added.
+func TestTurnoverWithHiddenMember(t *testing.T) {
+	simulateTurnover(t, 235358104326121, 1)
+}
+
+// A node that was away learns of a new member from any peer that has kept its disk. Without one its receipts
+// omit that member, which still gets the purge when they meet.
+func TestReceiptOmitsNewMemberOnlyAfterDiskLoss(t *testing.T) {
+	for _, diskLost := range []bool{false, true} {
+		s := newTurnover(newWarmSim(t, 3))
+		s.stopCleanly(0, 2)
+		added := s.addNode()
+		s.replace(added)
+		s.runChecked(5 * time.Second)
+		s.crashNodes(1)
+		s.partition(1, 2)
+		if diskLost {
+			s.replace(s.nodes[1])
+		} else {
+			s.startNodes(1)
+		}
+		s.startNodes(2)
+		s.runChecked(5 * time.Second)
+		p := s.mustPurge(2)
+		s.runChecked(2 * time.Second)
+		if converged := s.convergedReceiptCount > 0; converged != diskLost {
+			t.Errorf("disk lost %v: converged is %v, want %v", diskLost, converged, diskLost)
+		}
+		s.partition()
+		s.runChecked(5 * time.Second)
+		s.check("the new member has the purge after the partition", added.machine.isAppliedOrInFlight(p.source))
+	}
 }
 
 func TestSoakTurnover(t *testing.T) {
