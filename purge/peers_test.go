@@ -24,6 +24,19 @@ func TestMembershipIsIncompleteUntilReadAfterPeersPosition(t *testing.T) {
 	s.receive(n, other, position.encode())
 	s.check("the positions are compared", n.machine.peers[other.name].positionsCompared)
 	s.check("a list read before the position may lack members", n.machine.membershipIncomplete())
+	s.check("the peer is awaited until its members are read", len(n.machine.awaitedPeers()) == 1)
 	s.updateMembers(n)
 	s.check("a list read after the position is complete", !n.machine.membershipIncomplete())
+	s.check("no peer is awaited then", len(n.machine.awaitedPeers()) == 0)
+}
+
+func TestMembershipIsIncompleteUntilFirstPeer(t *testing.T) {
+	s := newFaultFreeSim(t, 2)
+	s.crashNodes(0, 1)
+	s.startNodes(0)
+	s.run(s.now + 4*time.Second)
+	s.check("a node that has met no peer may lack members", s.nodes[0].machine.membershipIncomplete())
+	s.startNodes(1)
+	s.run(s.now + 4*time.Second)
+	s.check("it knows them once it has met one", !s.nodes[0].machine.membershipIncomplete())
 }
