@@ -22,6 +22,8 @@ type simTurnover struct {
 	*sim
 	promises  map[simPromise]int // the node serves nothing of the URL from before this sim.contentClock time
 	emptyDisk map[string]bool    // nodes that have not synced since they got an empty disk
+	// lostMembers holds, for each node in emptyDisk, the members that its lost disks knew.
+	lostMembers map[string][]string
 	// forked is set from an exception until all nodes have met. Groups may not know of each other meanwhile.
 	forked bool
 	counts map[string]int
@@ -37,6 +39,7 @@ func newTurnover(s *sim) *simTurnover {
 	s.stopCleanly() // starts the gossip about departures
 	s.turnover = &simTurnover{
 		sim: s, promises: map[simPromise]int{}, emptyDisk: map[string]bool{}, counts: map[string]int{},
+		lostMembers: map[string][]string{},
 	}
 	return s.turnover
 }
@@ -49,22 +52,25 @@ func (s *simTurnover) promise(by *simNode, node string, p *simPurge, before int)
 		return
 	}
 	if s.emptyDiskHidesMember(by, p) {
-		s.counts["receipts with a hidden member"]++
+		s.counts["checks with a hidden member"]++
 		return
 	}
 	s.promises[key] = before
 	s.counts["promises for absent nodes"]++
 }
 
-// emptyDiskHidesMember reports whether a receipt relies on an empty disk, and so omits a synced node that
-// lacks the purge. That node lifts the fence of any that returns to it.
+// emptyDiskHidesMember reports whether a receipt omits a member that a lost disk would have named, and that
+// lacks the purge. That member can lift the fence of a node that returns to it.
 func (s *simTurnover) emptyDiskHidesMember(by *simNode, p *simPurge) bool {
-	reliesOnEmptyDisk := slices.ContainsFunc(s.nodes, func(n *simNode) bool {
-		return s.emptyDisk[n.name] && (n == by || by.reachable[n.name])
-	})
-	return reliesOnEmptyDisk && slices.ContainsFunc(s.nodes, func(n *simNode) bool {
-		return !by.members[n.name] && n.up && n.machine.synced && !n.machine.isAppliedOrInFlight(p.source)
-	})
+	isHidden := func(name string) bool {
+		return !by.members[name] && !s.byName[name].machine.isAppliedOrInFlight(p.source)
+	}
+	for replaced, members := range s.lostMembers {
+		if (replaced == by.name || by.reachable[replaced]) && slices.ContainsFunc(members, isHidden) {
+			return true
+		}
+	}
+	return false
 }
 
 // excuse gives up the purges that n does not know.
@@ -123,6 +129,7 @@ func (s *simTurnover) release(n *simNode) {
 // replace starts an empty machine under the name of a stopped node.
 func (s *simTurnover) replace(n *simNode) {
 	s.counts["replacements"]++
+	s.lostMembers[n.name] = slices.AppendSeq(s.lostMembers[n.name], maps.Keys(n.members))
 	n.fsys, s.emptyDisk[n.name] = newMemFS(s.rng.Uint64()), true
 	maps.DeleteFunc(s.promises, func(p simPromise, _ int) bool { return p.node == n.name })
 	s.start(n)
@@ -174,6 +181,7 @@ func (s *simTurnover) checkPromises() {
 		s.checkNotServed(n, &purgedAt, "the purge converged in its absence")
 		if n.machine.synced {
 			delete(s.emptyDisk, n.name)
+			delete(s.lostMembers, n.name)
 		}
 		whole = whole && n.machine.isCaughtUp() && !slices.ContainsFunc(s.nodes, func(other *simNode) bool {
 			p := n.machine.peers[other.name]
@@ -293,24 +301,37 @@ func TestReceiptOmitsNewMemberOnlyAfterDiskLoss(t *testing.T) {
 		s.stopCleanly(0, 2)
 		added := s.addNode()
 		s.replace(added)
-		s.runChecked(5 * time.Second)
-		s.crashNodes(1)
-		s.partition(1, 2)
+		s.startNodes(0)
+		s.settle()
+		s.stopCleanly(1)
+		s.crashNodes(0, 3)
 		if diskLost {
 			s.replace(s.nodes[1])
-		} else {
-			s.startNodes(1)
+			s.settle()
+			s.crashNodes(1)
 		}
-		s.startNodes(2)
-		s.runChecked(5 * time.Second)
+		s.startNodes(1, 2)
+		s.settle()
 		p := s.mustPurge(2)
-		s.runChecked(2 * time.Second)
-		if converged := s.convergedReceiptCount > 0; converged != diskLost {
-			t.Errorf("disk lost %v: converged is %v, want %v", diskLost, converged, diskLost)
+		s.settle()
+		converged, hidden := s.convergedReceiptCount > 0, s.counts["checks with a hidden member"] > 0
+		if converged != diskLost || hidden != diskLost {
+			t.Errorf("disk lost %v: converged is %v and hidden is %v, want both %[1]v", diskLost, converged, hidden)
 		}
-		s.partition()
-		s.runChecked(5 * time.Second)
-		s.check("the new member has the purge after the partition", added.machine.isAppliedOrInFlight(p.source))
+		s.crashNodes(1, 2)
+		s.startNodes(0, 3)
+		s.settle()
+		s.startNodes(1, 2)
+		s.settle()
+		s.check("the new member has the purge once all have met", added.machine.isAppliedOrInFlight(p.source))
+	}
+}
+
+// settle runs until the nodes have noticed a change, and checks receipts and promises meanwhile.
+func (s *simTurnover) settle() {
+	for range 50 {
+		s.runChecked(100 * time.Millisecond)
+		s.checkPromises()
 	}
 }
 
