@@ -296,8 +296,9 @@ func TestSweepPacesNewHeaders(t *testing.T) {
 		if err := b.Sweep(t.Context(), Sweep{Memory: metaOnly(count), Disk: count, Order: 1 << 60}); err != nil || changes != objects {
 			t.Fatalf("%d changes: %v", changes, err)
 		}
-		if took := time.Since(began); took < objects/unsyncedHeadersMax*50*syncTime {
-			t.Errorf("%d syncs in %v", syncs.Load(), took)
+		const diskTime = objects / unsyncedHeadersMax * syncTime * 7 / 4 // with the writes in the background
+		if took := time.Since(began); took < 50*diskTime {
+			t.Errorf("%d syncs in %v, want at least %v", syncs.Load(), took, 50*diskTime)
 		}
 		for i := range objects {
 			s, err := b.disk.Open(key(i))

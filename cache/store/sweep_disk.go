@@ -204,7 +204,7 @@ func (v *volume) throttleSweep(p *throttle) error {
 				v.stats.syncErrors.Add(1)
 			}
 			seg.release()
-			p.recordDiskWait(began)
+			p.pauseDue += headerPauseFactor * time.Since(began)
 		}
 		if err := p.pause(); err != nil {
 			return err
