@@ -310,6 +310,33 @@ func TestSweepPacesNewHeaders(t *testing.T) {
 	})
 }
 
+func TestSweepResumesSoonAfterStalledSync(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const stall, limit = 30 * time.Second, 5 * time.Minute
+		b, fs := openDiskOnFaultFS(t, unsyncedHeadersMax, 10)
+		fs.inject(func(op, path string) error {
+			if op == "sync" && strings.HasSuffix(path, ".seg") {
+				time.Sleep(stall)
+			}
+			return nil
+		})
+		expire := func(m *Meta) *Meta {
+			if m.FreshUntil == 1 {
+				return m
+			}
+			stale := *m
+			stale.FreshUntil = 1
+			return &stale
+		}
+		began := time.Now()
+		err := b.Sweep(t.Context(), Sweep{Memory: metaOnly(expire), Disk: expire, Order: 1 << 60})
+		if took := time.Since(began); err != nil || took < 2*stall || took > limit {
+			t.Errorf("the sweep took %v with error %v, want %v to %v", took, err, 2*stall, limit)
+		}
+		fs.inject(nil)
+	})
+}
+
 // cachedBytes returns how much of the files the page cache holds, after trying to evict them if evict is set.
 func cachedBytes(t *testing.T, paths []string, evict bool) (total int64) {
 	t.Helper()

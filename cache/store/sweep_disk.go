@@ -204,7 +204,7 @@ func (v *volume) throttleSweep(p *throttle) error {
 				v.stats.syncErrors.Add(1)
 			}
 			seg.release()
-			p.pauseDue += headerPauseFactor * time.Since(began)
+			p.pauseDue += headerPauseFactor * min(time.Since(began), headerSyncMax)
 		}
 		if err := p.pause(); err != nil {
 			return err
