@@ -253,12 +253,10 @@ func TestSweepPacesNewHeaders(t *testing.T) {
 		b, fs := openDiskOnFaultFS(t, objects, 10)
 		var purged atomic.Bool
 		filter := func(m *Meta) *Meta {
-			if !purged.Load() || m.FreshUntil == 1 {
+			if !purged.Load() {
 				return m
 			}
-			stale := *m
-			stale.FreshUntil = 1
-			return &stale
+			return markStale(m)
 		}
 		b.SetCheck(filter)
 		key := func(i int) Key { return b.Hasher().Key(fmt.Sprint(i)) }
@@ -310,6 +308,16 @@ func TestSweepPacesNewHeaders(t *testing.T) {
 	})
 }
 
+// markStale is the check of a soft purge of everything.
+func markStale(m *Meta) *Meta {
+	if m.FreshUntil == 1 {
+		return m
+	}
+	stale := *m
+	stale.FreshUntil = 1
+	return &stale
+}
+
 func TestSweepResumesSoonAfterStalledSync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const stall, limit = 30 * time.Second, 5 * time.Minute
@@ -320,16 +328,8 @@ func TestSweepResumesSoonAfterStalledSync(t *testing.T) {
 			}
 			return nil
 		})
-		expire := func(m *Meta) *Meta {
-			if m.FreshUntil == 1 {
-				return m
-			}
-			stale := *m
-			stale.FreshUntil = 1
-			return &stale
-		}
 		began := time.Now()
-		err := b.Sweep(t.Context(), Sweep{Memory: metaOnly(expire), Disk: expire, Order: 1 << 60})
+		err := b.Sweep(t.Context(), Sweep{Memory: metaOnly(markStale), Disk: markStale, Order: 1 << 60})
 		if took := time.Since(began); err != nil || took < 2*stall || took > limit {
 			t.Errorf("the sweep took %v with error %v, want %v to %v", took, err, 2*stall, limit)
 		}

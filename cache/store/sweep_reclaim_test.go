@@ -87,18 +87,10 @@ func TestSweepReportsAMovedObjectOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 		s.Close()
-		filter := func(m *Meta) *Meta {
-			if m.FreshUntil == 1 {
-				return m
-			}
-			stale := *m
-			stale.FreshUntil = 1
-			return &stale
-		}
-		b.SetCheck(filter)
+		b.SetCheck(markStale)
 		changes := 0
 		count := func(m *Meta) *Meta {
-			newMeta := filter(m)
+			newMeta := markStale(m)
 			if newMeta != m {
 				changes++
 			}
