@@ -47,6 +47,8 @@ type ackedPurge struct {
 	order                uint64
 }
 
+func (p *ackedPurge) isInvalidation() bool { return p.order == 0 }
+
 func (p *ackedPurge) matches(f *modelFetch, groups []string) bool {
 	path, _ := message.SplitTarget(f.target)
 	if p.Kind == purged.Everything {
@@ -57,7 +59,8 @@ func (p *ackedPurge) matches(f *modelFetch, groups []string) bool {
 	}
 	switch p.Kind {
 	case purged.URL:
-		return p.Name == f.target
+		withoutQuery, _ := message.SplitTarget(p.Name)
+		return f.target == p.Name || f.target == withoutQuery && !p.isInvalidation()
 	case purged.Prefix:
 		return path == p.Name || strings.HasPrefix(path, strings.TrimSuffix(p.Name, "/")+"/")
 	case purged.Group:
@@ -317,7 +320,7 @@ func (m *purgeModel) restart(crash bool) {
 	if err := m.fixture.restart(crash); err != nil {
 		m.t.Fatal(err)
 	}
-	m.purges = slices.DeleteFunc(m.purges, func(p ackedPurge) bool { return p.order == 0 })
+	m.purges = slices.DeleteFunc(m.purges, func(p ackedPurge) bool { return p.isInvalidation() })
 	clear(m.expectStored)
 }
 
