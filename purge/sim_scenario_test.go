@@ -250,6 +250,7 @@ func TestSimulationSeeds(t *testing.T) {
 		51885719742589,  // a wiped node fetched from a peer that lacked its earlier purges
 		47762133182705,  // a node kept requesting entries of an old log that its peer had dropped
 		147523276398402, // the only node that still had a purge was partitioned for weeks
+		47166997040622,  // such a node returned too late, and fetched the page from a peer
 	} {
 		if s := runScenario(t, seed); s.failure != "" {
 			t.Errorf("EDGE_TEST_SEED=%d: %s", seed, s.failure)

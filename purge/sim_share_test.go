@@ -79,17 +79,30 @@ func (s *sim) fetchViaPeers(n *simNode, url, hops int, done func(began int)) {
 	s.after(s.hopDelay(), await)
 }
 
-// newestLostPurgeTime returns the time of the newest purge of a URL that a node lost with its log and
-// has not learned of again. No barrier can include that purge, although old receipts list the node.
+// newestLostPurgeTime returns the time of the newest purge of a URL that no barrier of a node includes,
+// although old receipts list the node.
 func (s *sim) newestLostPurgeTime(n *simNode, url int) (made int) {
 	for _, p := range s.purges {
-		if p.url == url && p.source.Number <= n.lostPositions[p.source.Log] {
-			if t := n.machine.logs[p.source.Log]; t == nil || t.highestKnownNumber < p.source.Number {
-				made = max(made, p.createdAt)
-			}
+		if p.url == url && (n.lostWithLog(p) || s.expiredUnshared(n, p)) {
+			made = max(made, p.createdAt)
 		}
 	}
 	return made
+}
+
+// lostWithLog reports whether the node lost a purge with its log and has not learned of it again.
+func (n *simNode) lostWithLog(p *simPurge) bool {
+	if p.source.Number > n.lostPositions[p.source.Log] {
+		return false
+	}
+	t := n.machine.logs[p.source.Log]
+	return t == nil || t.highestKnownNumber < p.source.Number
+}
+
+// expiredUnshared reports whether a purge was out of the cluster's reach for weeks, and is too old for n to
+// offer it. See "Retired logs" in docs/internals/purge-protocol.md.
+func (s *sim) expiredUnshared(n *simNode, p *simPurge) bool {
+	return p.timeUnreachable >= s.cfg.isolationMax && s.wallClock(n).Sub(p.wallTime) >= s.cfg.omitRetiredLogAfter
 }
 
 // loseLog records the positions that a node had guaranteed before its log was wiped.
