@@ -91,6 +91,9 @@ type bbr struct {
 	phaseRounds       int           // rounds that ended in this phase; in startup, since the last growth
 	baselineBandwidth float64       // the bandwidth at the last growth in startup, or before the last probe
 	rttProbeEnd       time.Duration // 0 unless the minimum RTT is being measured
+	// startupCutShort is set if loss ended startup before any round could measure the bandwidth. It lasts
+	// until a round does, or is congested.
+	startupCutShort bool
 
 	// quic-go does not report when it has nothing to send. That is inferred from the time in which both
 	// the window and the pacer allowed more.
@@ -207,8 +210,10 @@ func (b *bbr) update(s sample) {
 	b.inflightLimit.addDelay(delay)
 	if s.endsRound {
 		b.appLimitedTime = 0
+		b.startupCutShort = b.startupCutShort && s.appLimited
 		b.inflightLimit.bytes = max(b.inflightLimit.bytes, b.packets(minWindowPackets))
 		if b.inflightLimit.endRound(roundEnd{s, max(b.baseRTT, time.Microsecond), b.cwnd, b.packetSize, b.phase}) {
+			b.startupCutShort = b.phase == phaseStartup && s.appLimited && b.baselineBandwidth == 0
 			b.onCongestion(s.now)
 		}
 		b.inflightLimit.addDelay(delay) // the frame also begins the next round
@@ -302,6 +307,11 @@ func (b *bbr) setRate(smoothedRTT time.Duration) {
 		// An ECN mark may end startup long before the bandwidth is known, so pace one ceiling per round
 		// trip, as Reno does with its window. On a path without marks, that rate would fill the queue.
 		minPerRTT = max(minPerRTT, min(b.cwnd, b.inflightLimit.bytes))
+	case b.startupCutShort && !b.inflightLimit.round.hasStandingQueue(b.model.minRTT):
+		// So may the losses of a small response. On a short path, probes soon find the bandwidth and that
+		// rate would only lose packets, so spread the ceiling over at least initialRTT.
+		share := min(1, smoothedRTT.Seconds()/initialRTT.Seconds())
+		minPerRTT = max(minPerRTT, scale(min(b.cwnd, b.inflightLimit.bytes), share))
 	}
 	// Spread a low ceiling over the round trip. At the old bandwidth it would be sent as a burst.
 	maxRate := probeGain * float64(b.inflightLimit.bytes) / b.model.minRTT.Seconds()

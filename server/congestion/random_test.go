@@ -109,8 +109,9 @@ func TestRandomPaths(t *testing.T) {
 	for seed := range uint64(fullOrShort(30, 4)) {
 		checkScenario(t, seed)
 	}
-	checkScenario(t, 1000438) // packets that startup sends into a full queue use up a policer's tokens
-	checkScenario(t, 1000616) // jitter makes most round trips ten times as long as the shortest
+	checkScenario(t, 1000438)      // packets that startup sends into a full queue use up a policer's tokens
+	checkScenario(t, 1000616)      // jitter makes most round trips ten times as long as the shortest
+	checkScenario(t, 534519206369) // a small first response overflows the queue, which ends startup
 }
 
 // TestSoakRandomPaths tries consecutive seeds for the duration in EDGE_SOAK, starting at EDGE_SEED or
