@@ -5,6 +5,7 @@ package purge
 
 import (
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -100,9 +101,18 @@ func (n *simNode) lostWithLog(p *simPurge) bool {
 }
 
 // expiredUnshared reports whether a purge was out of the cluster's reach for weeks, and is too old for n to
-// offer it. See "Retired logs" in docs/internals/purge-protocol.md.
+// offer it to a node that still lacks it. See "Retired logs" in docs/internals/purge-protocol.md.
 func (s *sim) expiredUnshared(n *simNode, p *simPurge) bool {
-	return p.timeUnreachable >= s.cfg.isolationMax && s.wallClock(n).Sub(p.wallTime) >= s.cfg.omitRetiredLogAfter
+	log, ageMax := p.source.Log, s.cfg.omitRetiredLogAfter
+	if p.timeUnreachable < s.cfg.isolationMax || s.wallClock(n).Sub(p.wallTime) < ageMax {
+		return false
+	}
+	if t := n.machine.logs[log]; t != nil && !n.machine.isOld(log, t, ageMax) {
+		return false
+	}
+	return slices.ContainsFunc(s.nodes, func(other *simNode) bool {
+		return max(other.log.durableNumber(log), other.evictedLogs[log]) < p.source.Number
+	})
 }
 
 // loseLog records the positions that a node had guaranteed before its log was wiped.
