@@ -91,8 +91,8 @@ type bbr struct {
 	phaseRounds       int           // rounds that ended in this phase; in startup, since the last growth
 	baselineBandwidth float64       // the bandwidth at the last growth in startup, or before the last probe
 	rttProbeEnd       time.Duration // 0 unless the minimum RTT is being measured
-	// startupCutShort is set if loss ended startup before any round could measure the bandwidth. It lasts
-	// until a round does, or is congested.
+	// startupCutShort is set if an application-limited round ended startup before any other had measured
+	// the bandwidth. It lasts until a round measures it, or endRound reports congestion again.
 	startupCutShort bool
 
 	// quic-go does not report when it has nothing to send. That is inferred from the time in which both
