@@ -121,6 +121,17 @@ func (s *sim) ageUnreachablePurges(by time.Duration) {
 	}
 }
 
+// expiredOutOfReach reports whether a purge was out of the cluster's reach for weeks, and has expired by n's
+// clock. See "Retired logs" in docs/internals/purge-protocol.md.
+func (s *sim) expiredOutOfReach(n *simNode, p *simPurge) bool {
+	return p.timeUnreachable >= s.cfg.isolationMax && s.wallClock(n).Sub(p.wallTime) >= s.cfg.omitRetiredLogAfter
+}
+
+// sourceWasWiped reports whether the node that accepted a purge has lost its log since.
+func (s *sim) sourceWasWiped(p *simPurge) bool {
+	return !slices.ContainsFunc(s.nodes, func(n *simNode) bool { return isSourceOf(n.log.Incarnation(), p.source.Log) })
+}
+
 func (s *sim) updateLinks() {
 	for i, a := range s.nodes {
 		for _, b := range s.nodes[:i] {
@@ -251,6 +262,7 @@ func TestSimulationSeeds(t *testing.T) {
 		47762133182705,  // a node kept requesting entries of an old log that its peer had dropped
 		147523276398402, // the only node that still had a purge was partitioned for weeks
 		47166997040622,  // such a node returned too late, and fetched the page from a peer
+		110616502154543, // a node skipped a wiped node's purge after it had expired
 	} {
 		if s := runScenario(t, seed); s.failure != "" {
 			t.Errorf("EDGE_TEST_SEED=%d: %s", seed, s.failure)

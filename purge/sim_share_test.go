@@ -100,14 +100,13 @@ func (n *simNode) lostWithLog(p *simPurge) bool {
 	return t == nil || t.highestKnownNumber < p.source.Number
 }
 
-// expiredUnshared reports whether a purge was out of the cluster's reach for weeks, and is too old for n to
-// offer it to a node that still lacks it. See "Retired logs" in docs/internals/purge-protocol.md.
+// expiredUnshared reports whether a purge is too old for n to offer it to a node that still lacks it.
 func (s *sim) expiredUnshared(n *simNode, p *simPurge) bool {
-	log, ageMax := p.source.Log, s.cfg.omitRetiredLogAfter
-	if p.timeUnreachable < s.cfg.isolationMax || s.wallClock(n).Sub(p.wallTime) < ageMax {
+	if !s.expiredOutOfReach(n, p) {
 		return false
 	}
-	if t := n.machine.logs[log]; t != nil && !n.machine.isOld(log, t, ageMax) {
+	log := p.source.Log
+	if t := n.machine.logs[log]; t != nil && !n.machine.isOld(log, t, s.cfg.omitRetiredLogAfter) {
 		return false
 	}
 	return slices.ContainsFunc(s.nodes, func(other *simNode) bool {

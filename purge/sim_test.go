@@ -543,6 +543,9 @@ func (s *sim) checkReceipts(n *simNode) {
 			if !n.machine.isAppliedOrInFlight(p.source) {
 				continue
 			}
+			if s.expiredOutOfReach(n, p) && s.sourceWasWiped(p) {
+				continue // it may never spread, whatever its receipt says
+			}
 			// A node has no receipt for an entry that is still in flight, and may fail to write it.
 			converged := n.machine.logs[p.source.Log].has(p.source.Number)
 			departed := map[string]bool{}
