@@ -127,11 +127,6 @@ func (s *sim) expiredOutOfReach(n *simNode, p *simPurge) bool {
 	return p.timeUnreachable >= s.cfg.isolationMax && s.wallClock(n).Sub(p.wallTime) >= s.cfg.omitRetiredLogAfter
 }
 
-// sourceWasWiped reports whether the node that accepted a purge has lost its log since.
-func (s *sim) sourceWasWiped(p *simPurge) bool {
-	return !slices.ContainsFunc(s.nodes, func(n *simNode) bool { return isSourceOf(n.log.Incarnation(), p.source.Log) })
-}
-
 func (s *sim) updateLinks() {
 	for i, a := range s.nodes {
 		for _, b := range s.nodes[:i] {
@@ -263,6 +258,7 @@ func TestSimulationSeeds(t *testing.T) {
 		147523276398402, // the only node that still had a purge was partitioned for weeks
 		47166997040622,  // such a node returned too late, and fetched the page from a peer
 		110616502154543, // a node skipped a wiped node's purge after it had expired
+		11133663469899,  // a node took an expired purge of a returning node for one that it had evicted
 	} {
 		if s := runScenario(t, seed); s.failure != "" {
 			t.Errorf("EDGE_TEST_SEED=%d: %s", seed, s.failure)

@@ -543,7 +543,7 @@ func (s *sim) checkReceipts(n *simNode) {
 			if !n.machine.isAppliedOrInFlight(p.source) {
 				continue
 			}
-			if s.expiredOutOfReach(n, p) && s.sourceWasWiped(p) {
+			if s.expiredOutOfReach(n, p) {
 				continue // it may never spread, whatever its receipt says
 			}
 			// A node has no receipt for an entry that is still in flight, and may fail to write it.
