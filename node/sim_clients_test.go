@@ -30,9 +30,11 @@ func (s *sim) pollInboxes() {
 		if p == nil || time.Since(p.polledAt) < simPollInterval {
 			continue
 		}
-		if time.Since(p.polledAt) > 2*simPollInterval {
+		displaced := p.cache.Stats().MarksDisplaced.Load() // the node may have forgotten the URL, as after a lull
+		if time.Since(p.polledAt) > 2*simPollInterval || displaced > p.marksDisplaced {
 			p.busySince = time.Now()
 		}
+		p.marksDisplaced = displaced
 		p.polledAt = time.Now()
 		isBusy := time.Since(p.busySince) > 2*simPollInterval
 		s.pollInbox(n, isBusy)
