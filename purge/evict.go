@@ -141,7 +141,9 @@ func (m *machine) evictExcessLogs() bool {
 	return len(excess) > 0
 }
 
+// evict forgets logs, except those that are being restored: they would return to memory, but not to the head.
 func (m *machine) evict(logs []Incarnation) {
+	logs = slices.DeleteFunc(logs, func(log Incarnation) bool { return m.logsAwaitingHeadWrite[log] })
 	for _, log := range logs {
 		delete(m.logs, log)
 		delete(m.unconfirmedLogs, log)

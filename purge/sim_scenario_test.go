@@ -259,6 +259,7 @@ func TestSimulationSeeds(t *testing.T) {
 		47166997040622,  // such a node returned too late, and fetched the page from a peer
 		110616502154543, // a node skipped a wiped node's purge after it had expired
 		11133663469899,  // a node took an expired purge of a returning node for one that it had evicted
+		189397764861001, // a log was evicted while its restoration was being written
 	} {
 		if s := runScenario(t, seed); s.failure != "" {
 			t.Errorf("EDGE_TEST_SEED=%d: %s", seed, s.failure)
