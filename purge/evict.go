@@ -136,13 +136,13 @@ func (m *machine) evictExcessLogs() bool {
 	for i := len(retired) - 1; i >= m.cfg.comparedLogsLimit() && len(m.logs)-len(excess) > m.cfg.logsMax; i-- {
 		excess = append(excess, retired[i].log)
 	}
-	m.stats.LogsRefused.Add(uint64(len(excess)))
-	m.evict(excess)
-	return len(excess) > 0
+	count := m.evict(excess)
+	m.stats.LogsRefused.Add(uint64(count))
+	return count > 0
 }
 
 // evict forgets logs, except those that are being restored: they would return to memory, but not to the head.
-func (m *machine) evict(logs []Incarnation) {
+func (m *machine) evict(logs []Incarnation) (count int) {
 	logs = slices.DeleteFunc(logs, func(log Incarnation) bool { return m.logsAwaitingHeadWrite[log] })
 	for _, log := range logs {
 		delete(m.logs, log)
@@ -155,4 +155,5 @@ func (m *machine) evict(logs []Incarnation) {
 	if len(logs) > 0 {
 		m.emit(action{kind: doWriteHead, update: headUpdate{evictedLogs: logs}})
 	}
+	return len(logs)
 }
