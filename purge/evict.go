@@ -141,7 +141,8 @@ func (m *machine) evictExcessLogs() bool {
 	return count > 0
 }
 
-// evict forgets logs, except those that are being restored: they would return to memory, but not to the head.
+// evict forgets logs and returns how many. It keeps those that are being restored, which would otherwise
+// return to memory but not to the head.
 func (m *machine) evict(logs []Incarnation) (count int) {
 	logs = slices.DeleteFunc(logs, func(log Incarnation) bool { return m.logsAwaitingHeadWrite[log] })
 	for _, log := range logs {

@@ -308,8 +308,8 @@ func (b *bbr) setRate(smoothedRTT time.Duration) {
 		// trip, as Reno does with its window. On a path without marks, that rate would fill the queue.
 		minPerRTT = max(minPerRTT, min(b.cwnd, b.inflightLimit.bytes))
 	case b.startupCutShort && !b.inflightLimit.round.hasStandingQueue(b.model.minRTT):
-		// So may the losses of a small response. On a short path, probes soon find the bandwidth and that
-		// rate would only lose packets, so spread the ceiling over at least initialRTT.
+		// The bandwidth is only that of a small response, so pace one ceiling per round trip. On a short
+		// path, that rate would lose packets and probes are quick, so spread it over at least initialRTT.
 		share := min(1, smoothedRTT.Seconds()/initialRTT.Seconds())
 		minPerRTT = max(minPerRTT, scale(min(b.cwnd, b.inflightLimit.bytes), share))
 	}
