@@ -144,12 +144,15 @@ func (d *sweepTestNode) request(t *testing.T, n int) {
 }
 
 // runOnRealAndSlowDisk runs test on two copies of a node: one on this machine's disk, and one on an
-// emulated hard disk.
+// emulated hard disk. A case on the real disk runs alone, because its loop device also counts as busy
+// while it waits for the writes of other cases.
 func runOnRealAndSlowDisk(t *testing.T, name string, filled sweepTestNode, test func(*testing.T, *sweepTestNode)) {
 	requireProgram(t, "mkfs.ext4")
 	for _, kind := range []string{"fast", "slow"} {
 		t.Run(name+", "+kind, func(t *testing.T) {
-			t.Parallel()
+			if kind == "slow" {
+				t.Parallel()
+			}
 			d, image, slow := filled, filepath.Join(t.TempDir(), "image"), new(slowFile)
 			d.node, d.cache = newNode(t), t.TempDir()
 			command := func(program string, args ...string) string {
