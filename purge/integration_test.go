@@ -70,6 +70,7 @@ type realNode struct {
 	table      *route.Table
 	cancel     context.CancelFunc
 	goroutines sync.WaitGroup
+	stopSweeps func() // returns when no sweep is running
 }
 
 func startRealNode(t *testing.T, dir string, o *realOrigin) *realNode {
@@ -101,7 +102,17 @@ func startRealNode(t *testing.T, dir string, o *realOrigin) *realNode {
 	must(n.log.Replay(n.cache.Purges()))
 	ctx, cancel := context.WithCancel(context.Background())
 	n.cancel = cancel
-	for _, run := range []func(context.Context) error{n.store.Run, n.cache.Purges().Run, n.log.Run} {
+	sweepCtx, cancelSweeps := context.WithCancel(ctx)
+	sweepsEnded := make(chan struct{})
+	sweep := func(context.Context) error {
+		defer close(sweepsEnded)
+		return n.cache.Purges().Run(sweepCtx)
+	}
+	n.stopSweeps = func() {
+		cancelSweeps()
+		<-sweepsEnded
+	}
+	for _, run := range []func(context.Context) error{n.store.Run, sweep, n.log.Run} {
 		n.goroutines.Go(func() {
 			if err := run(ctx); err != nil {
 				t.Error(err)
@@ -348,8 +359,14 @@ func TestReplayKeepsNewerResponses(t *testing.T) {
 // A restart preserves the purge mode. With the origin down, a hard-purged URL fails, and a soft-purged
 // one is served stale because of stale-if-error.
 func TestPurgeModesSurviveRestart(t *testing.T) {
+	t.Run("before the sweep", func(t *testing.T) { testPurgeModesSurviveRestart(t, false) })
+	t.Run("after the sweep", func(t *testing.T) { testPurgeModesSurviveRestart(t, true) })
+}
+
+func testPurgeModesSurviveRestart(t *testing.T, swept bool) {
 	dir, o := t.TempDir(), &realOrigin{}
 	n := startRealNode(t, dir, o)
+	n.stopSweeps() // copyDir is not atomic: it could pair an old segment with a new list of survivors
 	versions := map[string]int{}
 	targets := []string{"/hard/1", "/soft/1", "/none/1"}
 	for range 3 {
@@ -379,6 +396,11 @@ func TestPurgeModesSurviveRestart(t *testing.T) {
 	o.failing = true
 	o.mu.Unlock()
 	check(n, "before")
+	if swept {
+		if _, err := n.cache.Purges().Sweep(t.Context(), nil); err != nil {
+			t.Fatal(err)
+		}
+	}
 	copied := copyDir(t, dir)
 	n.stop()
 	again := startRealNode(t, copied, o)

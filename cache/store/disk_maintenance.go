@@ -24,12 +24,15 @@ func (v *volume) writeLoop(ctx context.Context) {
 	tick := time.NewTicker(v.tuning.flushEvery)
 	defer tick.Stop()
 	for all := false; ; {
+		var flushed chan struct{}
 		select {
 		case <-ctx.Done():
 			return // Close writes the rest
 		case <-v.flushNow:
 			all = false
 		case <-tick.C:
+			all = true
+		case flushed = <-v.flushRequests:
 			all = true
 		}
 		v.probeWrite()
@@ -47,11 +50,27 @@ func (v *volume) writeLoop(ctx context.Context) {
 				return
 			}
 		}
+		if flushed != nil {
+			close(flushed)
+		}
 		// A batch that is written in parts goes through the page cache, and reaches the device in a burst
 		// when its segment is synced. So while batches keep filling, write only whole ones.
 		if !all && v.stats.bytesWritten.Load() > written {
 			tick.Reset(v.tuning.flushEvery)
 		}
+	}
+}
+
+// awaitFlush has the writer write all appended records, and waits for that until ctx ends.
+func (v *volume) awaitFlush(ctx context.Context) {
+	flushed := make(chan struct{})
+	select {
+	case v.flushRequests <- flushed:
+	case <-ctx.Done():
+	}
+	select {
+	case <-flushed:
+	case <-ctx.Done():
 	}
 }
 

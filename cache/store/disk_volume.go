@@ -65,6 +65,8 @@ type volume struct {
 
 	newestAtFreeze atomic.Uint64 // the ID of the newest segment when PrepareHandOver wrote the list
 
+	flushRequests chan chan struct{} // the writer closes each one when it has written all records
+
 	flushNow    chan struct{} // wakes the writer goroutine
 	maintainNow chan struct{} // wakes the maintenance goroutine
 	syncNow     chan struct{} // wakes the sync goroutine

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"context"
 	"encoding/binary"
 	"errors"
 	"io"
@@ -18,6 +19,9 @@ const (
 	// unsyncedHeadersMax is how many headers a sweep replaces before it syncs them and pauses in
 	// proportion to the sync's duration.
 	unsyncedHeadersMax = 4096
+	// headerFlushTimeout limits the wait for replaced headers to be written, so that a failing disk does not
+	// hold up purges.
+	headerFlushTimeout = 2 * time.Second
 	// If the heads to read are less than denseRecordBytes apart on average, as after a broad soft purge or
 	// in a segment without names, the sweep reads denseReadBytes at a time.
 	denseRecordBytes, denseReadBytes = 16 << 10, 512 << 10
@@ -36,6 +40,8 @@ type volumeSweep struct {
 	store    *Tiered
 	volume   *volume
 	throttle *throttle
+
+	hasReplacedHeaders bool
 }
 
 // run checks the live objects, from the oldest segment to the newest. It skips segments in which no
@@ -46,6 +52,7 @@ func (s *volumeSweep) run() error {
 	for last := uint64(0); ; {
 		seg := v.segmentAfter(last)
 		if seg == nil {
+			s.flushHeaders()
 			return p.ctx.Err()
 		}
 		last = seg.id
@@ -65,6 +72,17 @@ func (s *volumeSweep) run() error {
 		}
 		v.unindexSegment(seg, err)
 	}
+}
+
+// flushHeaders writes the replaced headers. The next list of survivors omits the old ones, so a kill would
+// otherwise lose those objects.
+func (s *volumeSweep) flushHeaders() {
+	if !s.hasReplacedHeaders || s.throttle.skipsPauses() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(s.throttle.ctx, headerFlushTimeout)
+	defer cancel()
+	s.volume.awaitFlush(ctx)
 }
 
 // shouldSkipSweepError reports whether a sweep should continue after err and lose objects, rather than
@@ -185,6 +203,7 @@ func (s *volumeSweep) sweepHeads(seg *segment, entries []tableEntry) error {
 		}
 		if err == nil && s.store.sweepRecord(v, h, word, s.Disk) {
 			p.unsyncedHeaders++
+			s.hasReplacedHeaders = true
 		}
 		if err := v.throttleSweep(p); err != nil {
 			return err
