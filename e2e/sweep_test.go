@@ -22,6 +22,9 @@ import (
 
 const (
 	sweepDiskBusyFractionMax = 0.02
+	// A case is repeated until it has been measured for sweepSampleMin. In a pass of 3 s, one 40 ms stall of the
+	// machine's disk outweighs all of the sweep's work.
+	sweepSampleMin = 20 * time.Second
 	// sweepMemoryObjectsMax is the maximum number of objects that are also loaded into memory.
 	sweepMemoryObjectsMax = 5000
 )
@@ -41,13 +44,13 @@ func TestSoakSweepOfLargeDisk(t *testing.T) {
 		{"everything", []string{`{"all": true}`}, false, 0},
 		{"everything, soft, warm page cache", []string{`{"all": true, "mode": "soft"}`}, true, 100_000},
 	} {
-		runOnRealAndSlowDisk(t, tt.name, filled, func(t *testing.T, d *sweepTestNode) {
+		runOnRealAndSlowDisk(t, tt.name, filled, func(t *testing.T, d *sweepTestNode) diskUse {
 			if tt.warm {
 				for name := range d.initialSegmentSizes {
 					must(os.ReadFile(name))
 				}
 			}
-			d.measure(t, func(second int) bool {
+			use := d.measure(t, func(second int) bool {
 				for _, purge := range tt.purges {
 					if second == 0 && !d.purge(t, purge) {
 						t.Fatal("a purge failed")
@@ -58,6 +61,7 @@ func TestSoakSweepOfLargeDisk(t *testing.T) {
 			if left := diskObjects(t, d.node); left != tt.left {
 				t.Errorf("%d objects are left, want %d", left, tt.left)
 			}
+			return use
 		})
 	}
 }
@@ -67,8 +71,8 @@ func TestSoakSweepOfLargeDisk(t *testing.T) {
 func TestSoakSweepOfSmallDisk(t *testing.T) {
 	soakDuration(t)
 	for _, objects := range []int{10, 500, 9000} {
-		runOnRealAndSlowDisk(t, strconv.Itoa(objects), fillDisk(t, objects, 20_000), func(t *testing.T, d *sweepTestNode) {
-			d.measure(t, func(second int) bool {
+		runOnRealAndSlowDisk(t, strconv.Itoa(objects), fillDisk(t, objects, 20_000), func(t *testing.T, d *sweepTestNode) diskUse {
+			return d.measure(t, func(second int) bool {
 				d.emptyPageCache()
 				if !d.purge(t, fmt.Sprintf(`{"urls": ["http://a.test%s"]}`, sweepObjectPath(10*second))) {
 					t.Fatal("a purge failed")
@@ -143,51 +147,73 @@ func (d *sweepTestNode) request(t *testing.T, n int) {
 	all.Wait()
 }
 
-// runOnRealAndSlowDisk runs test on two copies of a node: one on this machine's disk, and one on an
+// diskUse is the time for which a device was busy in a period.
+type diskUse struct{ busy, elapsed time.Duration }
+
+func (u diskUse) share() float64 { return float64(u.busy) / float64(u.elapsed) }
+
+// runOnRealAndSlowDisk checks the disk use of test on copies of a node: on this machine's disk, and on an
 // emulated hard disk. A case on the real disk runs alone, because its loop device also counts as busy
 // while it waits for the writes of other cases.
-func runOnRealAndSlowDisk(t *testing.T, name string, filled sweepTestNode, test func(*testing.T, *sweepTestNode)) {
+func runOnRealAndSlowDisk(t *testing.T, name string, filled sweepTestNode, test func(*testing.T, *sweepTestNode) diskUse) {
 	requireProgram(t, "mkfs.ext4")
 	for _, kind := range []string{"fast", "slow"} {
 		t.Run(name+", "+kind, func(t *testing.T) {
 			if kind == "slow" {
 				t.Parallel()
 			}
-			d, image, slow := filled, filepath.Join(t.TempDir(), "image"), new(slowFile)
-			d.node, d.cache = newNode(t), t.TempDir()
-			command := func(program string, args ...string) string {
-				out, err := exec.Command(program, args...).CombinedOutput()
-				if err != nil {
-					t.Skipf("SKIPPED: %s (loop devices take root): %s", program, out)
+			var total diskUse
+			for total.elapsed < sweepSampleMin && !t.Failed() {
+				var use diskUse
+				t.Run("copy", func(t *testing.T) { use = test(t, startOnOwnDisk(t, filled, kind)) })
+				if use.elapsed == 0 {
+					t.SkipNow() // the subtest has given the reason
 				}
-				return strings.TrimSpace(string(out))
+				total.busy += use.busy
+				total.elapsed += use.elapsed
 			}
-			command("cp", "-a", filled.dataDir+"/.", d.dataDir)
-			command("mkfs.ext4", "-q", "-E", "lazy_itable_init=0,lazy_journal_init=0", "-N", "1000", "-d", filled.cache, image, "1500M")
-			direct := "--direct-io=on"
-			if kind == "slow" {
-				slow = newSlowFile(t, image)
-				image, direct = slow.path, "--direct-io=off"
+			if total.share() >= sweepDiskBusyFractionMax {
+				t.Errorf("the disk was busy for %v of %v, want under %v %%", total.busy, total.elapsed, 100*sweepDiskBusyFractionMax)
 			}
-			loop := command("losetup", "-f", "--show", direct, image)
-			t.Cleanup(func() { _ = exec.Command("losetup", "-d", loop).Run() })
-			command("mount", "-o", "noatime", loop, d.cache)
-			t.Cleanup(func() { _ = exec.Command("umount", d.cache).Run() })
-			d.ioStatPath = "/sys/block/" + filepath.Base(loop) + "/stat"
-			d.initialSegmentSizes = map[string]int64{}
-			for _, name := range must(filepath.Glob(filepath.Join(d.cache, "*.seg"))) {
-				d.initialSegmentSizes[name] = must(os.Stat(name)).Size()
-			}
-			d.serve(t)
-			for range 2 {
-				d.request(t, min(d.objects/10, sweepMemoryObjectsMax))
-			}
-			command("sync", "-f", d.cache)
-			d.emptyPageCache()
-			slow.slow.Store(true)
-			test(t, &d)
 		})
 	}
+}
+
+// startOnOwnDisk starts a copy of a node on a "fast" or "slow" loop device, with an empty page cache.
+func startOnOwnDisk(t *testing.T, filled sweepTestNode, kind string) *sweepTestNode {
+	d, image, slow := filled, filepath.Join(t.TempDir(), "image"), new(slowFile)
+	d.node, d.cache = newNode(t), t.TempDir()
+	command := func(program string, args ...string) string {
+		out, err := exec.Command(program, args...).CombinedOutput()
+		if err != nil {
+			t.Skipf("SKIPPED: %s (loop devices take root): %s", program, out)
+		}
+		return strings.TrimSpace(string(out))
+	}
+	command("cp", "-a", filled.dataDir+"/.", d.dataDir)
+	command("mkfs.ext4", "-q", "-E", "lazy_itable_init=0,lazy_journal_init=0", "-N", "1000", "-d", filled.cache, image, "1500M")
+	direct := "--direct-io=on"
+	if kind == "slow" {
+		slow = newSlowFile(t, image)
+		image, direct = slow.path, "--direct-io=off"
+	}
+	loop := command("losetup", "-f", "--show", direct, image)
+	t.Cleanup(func() { _ = exec.Command("losetup", "-d", loop).Run() })
+	command("mount", "-o", "noatime", loop, d.cache)
+	t.Cleanup(func() { _ = exec.Command("umount", d.cache).Run() })
+	d.ioStatPath = "/sys/block/" + filepath.Base(loop) + "/stat"
+	d.initialSegmentSizes = map[string]int64{}
+	for _, name := range must(filepath.Glob(filepath.Join(d.cache, "*.seg"))) {
+		d.initialSegmentSizes[name] = must(os.Stat(name)).Size()
+	}
+	d.serve(t)
+	for range 2 {
+		d.request(t, min(d.objects/10, sweepMemoryObjectsMax))
+	}
+	command("sync", "-f", d.cache)
+	d.emptyPageCache()
+	slow.slow.Store(true)
+	return &d
 }
 
 // emptyPageCache drops the segment files from the page cache. It skips data appended since the start,
@@ -200,9 +226,9 @@ func (d *sweepTestNode) emptyPageCache() {
 	}
 }
 
-// measure calls step once a second until it returns false, and checks the device's busy time over that
+// measure calls step once a second until it returns false, and returns the device's busy time over that
 // period.
-func (d *sweepTestNode) measure(t *testing.T, step func(second int) bool) {
+func (d *sweepTestNode) measure(t *testing.T, step func(second int) bool) diskUse {
 	const sectorsRead, sectorsWritten, ioTicks = 2, 6, 9
 	counter := func(i int) float64 {
 		return must(strconv.ParseFloat(strings.Fields(readText(t, d.ioStatPath))[i], 64))
@@ -216,11 +242,12 @@ func (d *sweepTestNode) measure(t *testing.T, step func(second int) bool) {
 		busy = append(busy, counter(ioTicks))
 		worst = max(worst, (busy[len(busy)-1]-busy[max(len(busy)-11, 0)])/10_000)
 	}
-	share := (busy[len(busy)-1] - busy[0]) / float64(time.Since(began).Milliseconds())
+	use := diskUse{time.Duration(busy[len(busy)-1]-busy[0]) * time.Millisecond, time.Since(began)}
 	read, written = counter(sectorsRead)-read, counter(sectorsWritten)-written
-	t.Logf("busy %.2f %% of %.0f s, %.1f %% of the worst 10 s; %v passes read %.1f MB and wrote %.1f MB", 100*share,
+	t.Logf("busy %.2f %% of %.0f s, %.1f %% of the worst 10 s; %v passes read %.1f MB and wrote %.1f MB", 100*use.share(),
 		time.Since(began).Seconds(), 100*worst, metricSum(t, d.node, "edge_cache_sweeps_total"), read*512/1e6, written*512/1e6)
-	if share >= sweepDiskBusyFractionMax || read+written == 0 {
-		t.Errorf("want a share above 0 and under %v %%", 100*sweepDiskBusyFractionMax)
+	if read+written == 0 {
+		t.Error("the device was not used, want a sweep on it")
 	}
+	return use
 }
