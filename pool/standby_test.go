@@ -17,11 +17,14 @@ func TestFailoverAfterEarlierOutage(t *testing.T) {
 		priority      int // of b
 		checksFail    bool
 		checksRecover bool
-		wantAdmitted  int
+		thirdPriority int // 0 for no third endpoint
+		wantAdmitted  int // by b
 	}{
 		{name: "health checks saw the standby recover", priority: 1, checksFail: true, checksRecover: true, wantAdmitted: 10},
 		{name: "the standby is still down", priority: 1, checksFail: true, wantAdmitted: 0},
 		{name: "health checks missed the outage", priority: 1, wantAdmitted: 3},
+		{name: "a later standby takes the rest", priority: 1, thirdPriority: 2, checksFail: true, checksRecover: true, wantAdmitted: 3},
+		{name: "an equal standby takes the rest", priority: 1, thirdPriority: 1, checksFail: true, checksRecover: true, wantAdmitted: 3},
 		{name: "an equal endpoint needs trials", checksFail: true, checksRecover: true, wantAdmitted: 3},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -29,6 +32,9 @@ func TestFailoverAfterEarlierOutage(t *testing.T) {
 				var down atomic.Bool
 				cfg := staticConfig(2)
 				cfg.Endpoints[1].Priority = tt.priority
+				if tt.thirdPriority > 0 {
+					cfg.Endpoints = append(cfg.Endpoints, Endpoint{Address: "c:1", Priority: tt.thirdPriority})
+				}
 				cfg.Health = Health{Type: HealthTCP}
 				cfg.Probe.Dial = func(_ context.Context, _, address string) (net.Conn, error) {
 					if address == "b:1" && down.Load() {
@@ -41,7 +47,7 @@ func TestFailoverAfterEarlierOutage(t *testing.T) {
 				p := newTestPool(t, cfg)
 				go p.Run(t.Context())
 				time.Sleep(time.Minute)
-				onlyA, onlyB := Hint{Avoid: []string{"b:1"}}, Hint{Avoid: []string{"a:1"}}
+				onlyA, onlyB := Hint{Avoid: []string{"b:1", "c:1"}}, Hint{Avoid: []string{"a:1", "c:1"}}
 				for range 5 {
 					sendRequest(t, p, onlyA, outcomeFailure)
 					sendRequest(t, p, onlyB, outcomeFailure)
@@ -51,21 +57,23 @@ func TestFailoverAfterEarlierOutage(t *testing.T) {
 				down.Store(tt.checksFail && !tt.checksRecover)
 				time.Sleep(time.Minute)
 				want(t, "b's breaker while b is next in line", state(t, p, "b:1").Breaker, "open")
-				sendRequest(t, p, onlyA, outcomeSuccess)
+				for range 3 {
+					sendRequest(t, p, onlyA, outcomeSuccess)
+				}
 				time.Sleep(time.Minute)
 
 				for range 5 {
 					sendRequest(t, p, onlyA, outcomeFailure)
 				}
-				admitted := 0
+				admitted := map[string]int{}
 				for range 10 {
 					if l, err := p.Pick(t.Context(), Hint{}); err == nil {
 						defer l.Done()
-						want(t, "endpoint", l.Address(), "b:1")
-						admitted++
+						admitted[l.Address()]++
 					}
 				}
-				want(t, "admitted requests", admitted, tt.wantAdmitted)
+				want(t, "requests to a", admitted["a:1"], 0)
+				want(t, "requests to b", admitted["b:1"], tt.wantAdmitted)
 			})
 		})
 	}
