@@ -167,10 +167,13 @@ func runOnRealAndSlowDisk(t *testing.T, name string, filled sweepTestNode, test 
 				var use diskUse
 				t.Run("copy", func(t *testing.T) { use = test(t, startOnOwnDisk(t, filled, kind)) })
 				if use.elapsed == 0 {
-					t.SkipNow() // the subtest has given the reason
+					break // the subtest has given the reason
 				}
 				total.busy += use.busy
 				total.elapsed += use.elapsed
+			}
+			if total.elapsed == 0 {
+				t.SkipNow()
 			}
 			if total.share() >= sweepDiskBusyFractionMax {
 				t.Errorf("the disk was busy for %v of %v, want under %v %%", total.busy, total.elapsed, 100*sweepDiskBusyFractionMax)
