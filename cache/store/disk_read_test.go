@@ -337,6 +337,31 @@ func TestSweepResumesSoonAfterStalledSync(t *testing.T) {
 	})
 }
 
+func TestSweepLimitsItsWaitForHeaders(t *testing.T) {
+	for writeTime, wantTimeouts := range map[time.Duration]int64{100 * time.Millisecond: 0, time.Minute: 1} {
+		synctest.Test(t, func(t *testing.T) {
+			b, fs := openDiskOnFaultFS(t, 10, 10)
+			fs.inject(func(op, path string) error {
+				if op == "write" && strings.HasSuffix(path, ".seg") {
+					time.Sleep(writeTime)
+				}
+				return nil
+			})
+			began := time.Now()
+			err := b.Sweep(t.Context(), Sweep{Memory: metaOnly(markStale), Disk: markStale, Order: 1 << 60})
+			const limit = 2 * headerFlushTimeout
+			if took := time.Since(began); err != nil || took > limit {
+				t.Errorf("writes of %v: the sweep took %v with error %v, want at most %v", writeTime, took, err, limit)
+			}
+			if timeouts := b.Stats().Disk.Directories[0].HeaderFlushTimeouts; timeouts != wantTimeouts {
+				t.Errorf("writes of %v: %d timeouts, want %d", writeTime, timeouts, wantTimeouts)
+			}
+			fs.inject(nil)
+			time.Sleep(writeTime)
+		})
+	}
+}
+
 // cachedBytes returns how much of the files the page cache holds, after trying to evict them if evict is set.
 func cachedBytes(t *testing.T, paths []string, evict bool) (total int64) {
 	t.Helper()

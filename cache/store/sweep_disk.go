@@ -83,6 +83,9 @@ func (s *volumeSweep) flushHeaders() {
 	ctx, cancel := context.WithTimeout(s.throttle.ctx, headerFlushTimeout)
 	defer cancel()
 	s.volume.awaitFlush(ctx)
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		s.volume.stats.headerFlushTimeouts.Add(1)
+	}
 }
 
 // shouldSkipSweepError reports whether a sweep should continue after err and lose objects, rather than
