@@ -11,6 +11,7 @@ import (
 )
 
 // After an outage of both endpoints, only a gets requests. Then a fails again, and ten requests arrive together.
+// Health checks do not prove that b serves requests. If it hangs, the refused ones can still get a fallback.
 func TestFailoverAfterEarlierOutage(t *testing.T) {
 	for _, tt := range []struct {
 		name          string
@@ -20,7 +21,7 @@ func TestFailoverAfterEarlierOutage(t *testing.T) {
 		thirdPriority int // 0 for no third endpoint
 		wantAdmitted  int // by b
 	}{
-		{name: "health checks saw the standby recover", priority: 1, checksFail: true, checksRecover: true, wantAdmitted: 10},
+		{name: "health checks saw the standby recover", priority: 1, checksFail: true, checksRecover: true, wantAdmitted: 3},
 		{name: "the standby is still down", priority: 1, checksFail: true, wantAdmitted: 0},
 		{name: "health checks missed the outage", priority: 1, wantAdmitted: 3},
 		{name: "a later standby takes the rest", priority: 1, thirdPriority: 2, checksFail: true, checksRecover: true, wantAdmitted: 3},
