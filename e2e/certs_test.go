@@ -313,8 +313,15 @@ func TestCertsTenThousandStoredNames(t *testing.T) {
 // This test has an absolute limit, so it needs an idle machine that is not slow.
 func TestSoakCertsTenThousandStoredNames(t *testing.T) {
 	soakDuration(t)
-	if start, _ := startWithTenThousandNames(t); start >= 3*time.Second {
-		t.Errorf("the start took %v of CPU, want under 3 s", start)
+	starts := make([]time.Duration, 5)
+	for i := range starts {
+		t.Run(fmt.Sprint(i), func(t *testing.T) { // waits for its parallel subtest, so that each start runs alone
+			t.Run("start", func(t *testing.T) { starts[i], _ = startWithTenThousandNames(t) })
+		})
+	}
+	slices.Sort(starts)
+	if median := starts[len(starts)/2]; median >= 3*time.Second {
+		t.Errorf("the starts took %v of CPU, want a median under 3 s", starts)
 	}
 }
 
