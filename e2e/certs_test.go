@@ -311,6 +311,7 @@ func TestCertsTenThousandStoredNames(t *testing.T) {
 }
 
 // This test has an absolute limit, so it needs an idle machine that is not slow.
+// The CPU time of one start varies widely, so the limit applies to the median.
 func TestSoakCertsTenThousandStoredNames(t *testing.T) {
 	soakDuration(t)
 	starts := make([]time.Duration, 5)

@@ -11,7 +11,7 @@ import (
 )
 
 // After an outage of both endpoints, only a gets requests. Then a fails again, and ten requests arrive together.
-// Health checks do not prove that b serves requests. If it hangs, the refused ones can still get a fallback.
+// Health checks do not prove that b serves requests. If it hangs, the refused requests can still get a fallback.
 func TestFailoverAfterEarlierOutage(t *testing.T) {
 	for _, tt := range []struct {
 		name          string

@@ -357,7 +357,7 @@ func TestSweepLimitsItsWaitForHeaders(t *testing.T) {
 				t.Errorf("writes of %v: %d timeouts, want %d", writeTime, timeouts, wantTimeouts)
 			}
 			fs.inject(nil)
-			time.Sleep(writeTime)
+			time.Sleep(writeTime) // lets the stalled write end before the store stops
 		})
 	}
 }
