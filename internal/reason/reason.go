@@ -55,6 +55,9 @@ type row struct {
 var table = map[string]row{}
 
 func addToTable(token string, mark Mark, withdrawal Withdrawal, traits Trait, text string) Reason {
+	if _, taken := table[token]; taken {
+		panic("two reasons have the token " + token)
+	}
 	r := Reason{token, mark, withdrawal, traits}
 	table[token] = row{r, text}
 	return r
