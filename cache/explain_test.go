@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
-	"os"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -13,6 +12,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"edgecdn/cache/purged"
+	"edgecdn/internal/testlevel"
 	"edgecdn/message"
 	"edgecdn/route"
 )
@@ -26,7 +26,7 @@ func TestExplainPredictsHits(t *testing.T) {
 	t.Parallel()
 	seen := map[string]int{}
 	seeds := uint64(3)
-	if os.Getenv("EDGE_FULL") != "" {
+	if testlevel.Full() {
 		seeds = 12
 	}
 	for seed := range seeds {

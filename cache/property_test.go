@@ -11,7 +11,6 @@ import (
 	"mime"
 	"mime/multipart"
 	"net/http"
-	"os"
 	"strconv"
 	"strings"
 	"sync"
@@ -20,6 +19,7 @@ import (
 	"time"
 
 	"edgecdn/cache/policy"
+	"edgecdn/internal/testlevel"
 	"edgecdn/internal/testseed"
 	"edgecdn/message"
 	"edgecdn/route"
@@ -34,7 +34,7 @@ const (
 func TestRandomRequestsNeverLeakOrMixResponses(t *testing.T) {
 	seed := testseed.For(t)
 	runs := uint64(propertyRuns)
-	if os.Getenv("EDGE_FULL") != "" {
+	if testlevel.Full() {
 		runs = propertyRunsFull
 	} else if testing.Short() {
 		runs = 1

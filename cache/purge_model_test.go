@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,6 +19,7 @@ import (
 
 	"edgecdn/cache/purged"
 	"edgecdn/cache/store"
+	"edgecdn/internal/testlevel"
 	"edgecdn/internal/testseed"
 	"edgecdn/message"
 	"edgecdn/route"
@@ -375,20 +375,12 @@ func (m *purgeModel) step() {
 
 func TestPurgeModel(t *testing.T) {
 	runs := uint64(6)
-	if os.Getenv("EDGE_FULL") != "" {
-		runs = 40
+	if testlevel.Full() {
+		runs = testlevel.Size[uint64](40, 1000)
 	} else if testing.Short() {
 		runs = 2
 	}
 	runPurgeModel(t, runs)
-}
-
-// TestSoakPurgeModel runs the model long enough to find rare failures.
-func TestSoakPurgeModel(t *testing.T) {
-	if os.Getenv("EDGE_SOAK") == "" {
-		t.Skip("endurance run: runs with EDGE_SOAK=10m, as in make soak")
-	}
-	runPurgeModel(t, 1000)
 }
 
 // largeDisk reports so many objects that most purges stay unswept on disk, also across restarts.

@@ -4,7 +4,6 @@ package e2e
 // its disk, and node 2 is replaced. aging_limits_test.go limits their resource use at the end.
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
@@ -15,6 +14,9 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"edgecdn/internal/testlevel"
+	"edgecdn/internal/testseed"
 )
 
 const (
@@ -32,8 +34,8 @@ func TestAging(t *testing.T) {
 
 // The soak run also writes enough purges to make the log drop receipts.
 func TestSoakAging(t *testing.T) {
-	end := time.Now().Add(soakDuration(t))
-	c := startAging(t, uint64(time.Now().UnixNano()))
+	end := time.Now().Add(testlevel.SoakTime(t))
+	c := startAging(t, 2)
 	c.largePurgesLeft = 60
 	c.runRandomSteps(func(int) bool { return time.Now().Before(end) || c.largePurgesLeft > 0 })
 }
@@ -54,10 +56,8 @@ type agingCluster struct {
 }
 
 func startAging(t *testing.T, seed uint64) *agingCluster {
-	if chosen, ok := comboSeed(t); ok {
-		seed = chosen
-	}
-	t.Log("seed", seed)
+	seed, _ = testseed.Range(t, seed, 1)
+	t.Logf("EDGE_SEED=%d", seed)
 	c := &agingCluster{
 		t: t, rng: rand.New(rand.NewPCG(seed, 0)), origin: countingOrigin(t).url, stepCounts: map[string]int{},
 		client: &http.Client{Timeout: 2 * waitTimeout, Transport: &http.Transport{DisableKeepAlives: true}},
@@ -111,7 +111,6 @@ func (c *agingCluster) randomNode() *clusterNode { return c.nodes[c.rng.IntN(len
 
 func (c *agingCluster) newNode() *clusterNode {
 	n := &clusterNode{node: newNode(c.t), name: fmt.Sprint("n", c.nextUniqueID()), listen: freeAddress(c.t), client: c.client}
-	n.program = cmp.Or(os.Getenv("EDGE_BIN"), n.program)
 	n.args = []string{"serve", "--config", filepath.Join(c.t.TempDir(), "edge.yaml")}
 	return n
 }

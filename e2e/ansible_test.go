@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"edgecdn/internal/testlevel"
 )
 
 // nodeStateScript is a script that prints the state that an idempotent run must not change.
@@ -20,7 +22,7 @@ const ansibleAPIKey = "key-that-must-not-be-printed"
 
 // TestAnsible follows docs/guides/ansible.md over SSH, on machines with systemd. The third node uses the .rpm.
 func TestAnsible(t *testing.T) {
-	full(t)
+	testlevel.RequireRelease(t)
 	f := newAnsibleFleet(t, newLAN(t).addMachine(t, ansibleOrigin+"/8"),
 		[]*ansibleNode{{name: "fra-1", address: "10.0.0.5"}, {name: "fra-2", address: "10.0.0.6"}, {name: "iad-1", address: "10.0.1.6"}})
 	f.startOrigins(t)

@@ -7,11 +7,13 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+
+	"edgecdn/internal/testlevel"
 )
 
 // The arm64 binary serves misses and hits, and keeps its disk cache across a restart.
 func TestARM64(t *testing.T) {
-	full(t)
+	testlevel.RequireRelease(t)
 	requireProgram(t, "qemu-aarch64")
 	t.Parallel()
 	dir := t.TempDir()

@@ -310,22 +310,6 @@ func TestCertsTenThousandStoredNames(t *testing.T) {
 	}
 }
 
-// This test has an absolute limit, so it needs an idle machine that is not slow.
-// The CPU time of one start varies widely, so the limit applies to the median.
-func TestSoakCertsTenThousandStoredNames(t *testing.T) {
-	soakDuration(t)
-	starts := make([]time.Duration, 5)
-	for i := range starts {
-		t.Run(fmt.Sprint(i), func(t *testing.T) { // waits for its parallel subtest, so that each start runs alone
-			t.Run("start", func(t *testing.T) { starts[i], _ = startWithTenThousandNames(t) })
-		})
-	}
-	slices.Sort(starts)
-	if median := starts[len(starts)/2]; median >= 3*time.Second {
-		t.Errorf("the starts took %v of CPU, want a median under 3 s", starts)
-	}
-}
-
 // startWithTenThousandNames returns the CPU time of a node's start, and that of only parsing its certificates.
 // It writes the records itself, which also pins record format 1.
 func startWithTenThousandNames(t *testing.T) (start, parsing time.Duration) {

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+
+	"edgecdn/internal/testlevel"
 )
 
 const clockStepConfig = `
@@ -26,7 +28,7 @@ dns:
 
 // The wall clock of a running node steps a day ahead, back, a day behind, and back again.
 func TestClockSteps(t *testing.T) {
-	full(t)
+	testlevel.RequireRelease(t)
 	var failing atomic.Bool
 	var version atomic.Int64
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -98,7 +100,7 @@ func wantSignedAnswer(t *testing.T, address string, off time.Duration) {
 // A node that boots with a clock a month behind joins its cluster once the clock is set. Later steps of a day
 // neither part it from the cluster nor lose a purge.
 func TestClockStepsInACluster(t *testing.T) {
-	full(t)
+	testlevel.RequireRelease(t)
 	program := buildWithClock(t)
 	nodes := startCluster(t, countingOrigin(t).url, 2)
 	stepped := nodes[1]

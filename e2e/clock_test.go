@@ -16,6 +16,8 @@ import (
 	"testing"
 	"time"
 	"unsafe"
+
+	"edgecdn/internal/testlevel"
 )
 
 const clockPatch = `
@@ -101,7 +103,7 @@ func (n *node) setClock(t *testing.T, off time.Duration) {
 // report the skew. A purge through any node reaches all and gets a complete receipt. The latest
 // operator command wins, whichever node receives it.
 func TestClocksAnHourOff(t *testing.T) {
-	full(t)
+	testlevel.RequireRelease(t)
 	program := buildWithClock(t)
 	nodes := startCluster(t, countingOrigin(t).url, 3)
 	for i, off := range []time.Duration{time.Hour, -time.Hour} {

@@ -5,13 +5,10 @@ package e2e
 // requests, precede the random traffic. See CONTRIBUTING.md.
 
 import (
-	"cmp"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -20,6 +17,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"edgecdn/internal/poison"
+	"edgecdn/internal/testlevel"
+	"edgecdn/internal/testseed"
 )
 
 const (
@@ -31,12 +30,12 @@ const (
 
 func TestCombinations(t *testing.T) {
 	coverage := new(counterMap)
-	if seed, chosen := comboSeed(t); chosen {
-		runCombination(t, comboProgram(t), seed, coverage, time.Microsecond, true)
+	if testseed.Replaying() {
+		runCombination(t, comboProgram(t), testseed.For(t), coverage, time.Microsecond, true)
 		return
 	}
 	if !isFull(t) { // one node, without a second compilation
-		runCombination(t, cmp.Or(os.Getenv("EDGE_BIN"), filepath.Join(binDir, "edge")), 1, coverage, time.Microsecond, true)
+		runCombination(t, filepath.Join(binDir, "edge"), 1, coverage, time.Microsecond, true)
 		return
 	}
 	program := comboProgram(t)
@@ -51,19 +50,17 @@ func TestCombinations(t *testing.T) {
 	}
 }
 
+// TestSoakCombinations tries more seeds, with pauses between the requests.
 func TestSoakCombinations(t *testing.T) {
-	duration := soakDuration(t)
-	program, coverage := comboProgram(t), new(counterMap)
-	first, chosen := comboSeed(t)
-	if !chosen {
-		first = rand.Uint64N(1e9)
-	}
-	seed := first
-	for end := time.Now().Add(duration); time.Now().Before(end) && !t.Failed(); seed++ {
+	testlevel.RequireRelease(t)
+	program := comboProgram(t)
+	coverage := new(counterMap)
+	first, count := testseed.Range(t, comboSeeds+1, 2)
+	for seed := first; seed < first+count; seed++ {
 		runCombination(t, program, seed, coverage, 4*time.Millisecond, true)
 	}
-	t.Logf("seeds %d to %d: %d requests", first, seed-1, coverage.get("requests").Load())
-	if !t.Failed() && seed-first >= 4*comboSeeds {
+	t.Logf("%d seeds from %d: %d requests", count, first, coverage.get("requests").Load())
+	if !t.Failed() && count >= 4*comboSeeds {
 		wantComboCoverage(t, coverage)
 	}
 }
@@ -78,15 +75,6 @@ func comboProgram(t *testing.T) string {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	return program
-}
-
-func comboSeed(t *testing.T) (seed uint64, chosen bool) {
-	text := os.Getenv("EDGE_SEED")
-	seed, err := strconv.ParseUint(text, 10, 64)
-	if text != "" && err != nil {
-		t.Fatalf("EDGE_SEED: %v", err)
-	}
-	return seed, text != ""
 }
 
 // comboRound is the run of one seed, which determines the configuration and all requests, but not

@@ -17,6 +17,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"edgecdn/internal/testlevel"
 )
 
 // docker holds the environment with which clients reach a Docker daemon.
@@ -82,7 +84,7 @@ func (d *docker) build(t *testing.T, buildKit bool, name, target string, args ..
 // The unmodified Dockerfile builds with the classic builder and BuildKit, and for both architectures.
 // Its images work as docs/guides/install.md describes.
 func TestContainers(t *testing.T) {
-	full(t)
+	testlevel.RequireRelease(t)
 	d := startDocker(t)
 	standin := d.command("../tools/standin.sh", builderImage)
 	standin.Dir = "."

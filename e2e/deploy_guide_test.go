@@ -21,6 +21,8 @@ import (
 	"time"
 
 	"github.com/chromedp/chromedp"
+
+	"edgecdn/internal/testlevel"
 )
 
 func TestDeployGuideShowsTheExample(t *testing.T) {
@@ -65,7 +67,7 @@ type nextSite struct {
 
 // Two builds of a real Next.js application are deployed while Chromium uses it.
 func TestSoakNextJS(t *testing.T) {
-	soakDuration(t)
+	testlevel.RequireRelease(t)
 	requireProgram(t, "chromium")
 	first, second := buildNext(t, "1"), buildNext(t, "2")
 	s, guide := startNextSite(t), readManual(t)

@@ -5,5 +5,6 @@
 // A test calls t.Parallel if it mostly waits, changes no global state and tolerates a busy
 // machine. Tests that measure time or generate load run one at a time.
 //
-// EDGE_FULL=1 adds the slow tests, and EDGE_SOAK=DURATION the soak tests.
+// EDGE_FULL=1 adds the slow tests, and EDGE_SOAK=DURATION also those for a release.
+// EDGE_BIN names another edge to test.
 package e2e

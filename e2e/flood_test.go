@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"edgecdn/internal/testlevel"
 )
 
 // Floods are attacks that cost the node more than the client. During each, a node must keep serving its
@@ -70,7 +72,7 @@ func TestAllFloodsAtOnce(t *testing.T) {
 
 // Runs the attacks one after the other, each for an equal share of the soak time.
 func TestSoakFloods(t *testing.T) {
-	d := soakDuration(t)
+	d := testlevel.SoakTime(t)
 	v := newAttackTarget(t, 300)
 	goroutines := metricSum(t, v.node, "go_goroutines")
 	for _, a := range attacks() {

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"edgecdn/internal/testlevel"
 )
 
 // fullEnvVar is set by make test-full.
@@ -23,7 +25,7 @@ func full(t *testing.T) {
 // EDGE_FULL_LIST, from which .ci/run selects the tests of its second pass.
 func isFull(t *testing.T) bool {
 	t.Helper()
-	if os.Getenv(fullEnvVar) != "" {
+	if testlevel.Full() {
 		return true
 	}
 	if path := os.Getenv("EDGE_FULL_LIST"); path != "" {
@@ -41,6 +43,7 @@ func TestShortenedTestsAreListed(t *testing.T) {
 	list := filepath.Join(t.TempDir(), "list")
 	writeFile(t, list, "TestEarlier\n")
 	t.Setenv("EDGE_FULL_LIST", list)
+	t.Setenv("EDGE_SOAK", "")
 	for _, value := range []string{"1", ""} {
 		t.Setenv(fullEnvVar, value)
 		t.Run("subtest", func(t *testing.T) {
@@ -58,7 +61,9 @@ func TestShortenedTestsAreListed(t *testing.T) {
 // length in .ci/run.
 func TestOnlyIsFullReadsTheVariable(t *testing.T) {
 	for _, file := range must(filepath.Glob("*_test.go")) {
-		if file != "full_test.go" && strings.Contains(readText(t, file), `"`+fullEnvVar+`"`) {
+		source := readText(t, file)
+		readsLevel := strings.Contains(source, `"`+fullEnvVar+`"`) || strings.Contains(source, "testlevel.Full(")
+		if readsLevel && file != "full_test.go" {
 			t.Errorf("%s reads %s: call full or isFull", file, fullEnvVar)
 		}
 	}

@@ -40,12 +40,20 @@ func testMain(m *testing.M) int {
 	defer os.RemoveAll(dir)
 	binDir = dir
 	for _, name := range []string{"edge", "origin"} {
-		if out, err := build(name, filepath.Join(dir, name)); err != nil {
+		if out, err := provide(name, filepath.Join(dir, name)); err != nil {
 			fmt.Fprintf(os.Stderr, "e2e: build %s: %v\n%s", name, err, out)
 			return 1
 		}
 	}
 	return m.Run()
+}
+
+// provide builds a program, or copies the edge that EDGE_BIN names.
+func provide(name, to string) ([]byte, error) {
+	if other := os.Getenv("EDGE_BIN"); other != "" && name == "edge" {
+		return exec.Command("cp", other, to).CombinedOutput()
+	}
+	return build(name, to)
 }
 
 // compilerEnv returns the environment for a build. The compiler and the linker need less CPU time with a large heap.

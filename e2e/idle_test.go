@@ -10,6 +10,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"edgecdn/internal/testlevel"
 )
 
 const (
@@ -35,7 +37,7 @@ hosts: [{names: ["*"], origin: site}]
 // Idle connections use little memory, can all be reused afterwards, and are released when their clients
 // close them.
 func TestSoakIdle(t *testing.T) {
-	soakDuration(t)
+	testlevel.RequireRelease(t)
 	for _, tt := range []struct {
 		name   string
 		secure bool

@@ -13,31 +13,13 @@ import (
 	"time"
 
 	"edgecdn/cmd/origin/script"
+	"edgecdn/internal/testlevel"
 )
 
 // After kill -9 under load, the node serves the objects that it had on disk, with the correct bytes.
 func TestKill(t *testing.T) {
 	full(t)
-	killUnderLoad(t, 5, time.Now().Add(time.Hour))
-}
-
-func TestSoakKill(t *testing.T) {
-	killUnderLoad(t, 100, time.Now().Add(soakDuration(t)))
-}
-
-// soakDuration returns the duration of a soak test. It skips the test unless EDGE_SOAK is set, as by
-// make soak.
-func soakDuration(t *testing.T) time.Duration {
-	t.Helper()
-	text := os.Getenv("EDGE_SOAK")
-	if text == "" {
-		t.Skip("endurance run: runs with EDGE_SOAK=10m, as in make soak")
-	}
-	d, err := time.ParseDuration(text)
-	if err != nil {
-		t.Fatalf("EDGE_SOAK: %v", err)
-	}
-	return d
+	killUnderLoad(t, testlevel.Size(5, 100), time.Now().Add(testlevel.Duration(t, time.Hour)))
 }
 
 const (
@@ -165,11 +147,7 @@ func diskObjects(t *testing.T, n *node) int {
 // A flood of URLs that are each requested once does not make memory use grow.
 func TestUniqueURLFlood(t *testing.T) {
 	full(t)
-	floodUniqueURLs(t, 40*time.Second)
-}
-
-func TestSoakUniqueURLFlood(t *testing.T) {
-	floodUniqueURLs(t, soakDuration(t))
+	floodUniqueURLs(t, testlevel.Duration(t, 40*time.Second))
 }
 
 const floodConfig = `server: {http: ["{http}"], https: ["{https}"], access_log: {format: "off"}}

@@ -20,11 +20,13 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+
+	"edgecdn/internal/testlevel"
 )
 
 func requirePrograms(t *testing.T, programs ...string) {
 	t.Helper()
-	full(t)
+	testlevel.RequireRelease(t)
 	for _, program := range programs {
 		findSystemProgram(t, program)
 	}

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+
+	"edgecdn/internal/testlevel"
 )
 
 const (
@@ -143,7 +145,7 @@ func (r *tutorialRunner) logOnFailure(t *testing.T) {
 }
 
 func TestTutorialGoLive(t *testing.T) {
-	full(t)
+	testlevel.RequireRelease(t)
 	t.Parallel()
 	in := newFakeInternet(t)
 	r := &tutorialRunner{internet: in, server: boot(t, in.lan.addMachine(t, "10.0.0.5/8"))}
@@ -176,7 +178,7 @@ func TestTutorialGoLive(t *testing.T) {
 }
 
 func TestTutorialThreeServers(t *testing.T) {
-	full(t)
+	testlevel.RequireRelease(t)
 	t.Parallel()
 	requireProgram(t, "prometheus")
 	var nodes []*ansibleNode

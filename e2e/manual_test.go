@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"edgecdn/internal/testlevel"
 )
 
 // manual holds the command blocks in docs/, and the machine that runs them.
@@ -226,10 +228,14 @@ func (m *manual) provision(t *testing.T, source string, origin *machine) {
 
 // makePackages runs the first command of docs/guides/install.md in a copy of the source, and returns
 // the copy's directory. It runs on the host, because the booted machine cannot download modules.
+// Packages take minutes to build, so below the release level it only copies the source.
 func (m *manual) makePackages(t *testing.T) string {
 	first, _, _ := strings.Cut(m.take(t, "install.md", "make package"), "\n")
 	cmd := exec.Command("sh", "-ec", first)
 	cmd.Dir, cmd.Env = copyOfSource(t), compilerEnv("VERSION=v1.2.3")
+	if !testlevel.Release() {
+		return cmd.Dir
+	}
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", first, err, out)
 	}
@@ -239,6 +245,7 @@ func (m *manual) makePackages(t *testing.T) string {
 
 // installPackage installs the .deb, runs its unit under systemd and removes the package again.
 func (m *manual) installPackage(t *testing.T) {
+	testlevel.RequireRelease(t)
 	_, rest, _ := strings.Cut(m.take(t, "install.md", "make package"), "\n")
 	wantAll(t, m.run(t, cloneDir, strings.ReplaceAll(rest, "VERSION", "1.2.3")), "(?i)<title>.*edge")
 

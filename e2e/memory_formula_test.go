@@ -24,6 +24,8 @@ import (
 
 	"github.com/quic-go/quic-go"
 	"github.com/quic-go/quic-go/http3"
+
+	"edgecdn/internal/testlevel"
 )
 
 const (
@@ -63,7 +65,7 @@ func (v connProfile) memoryBudget() (bytes int64) {
 // of memory first. Either way the node refuses further connections, and edge status suggests the
 // remedy.
 func TestSoakConnectionLimit(t *testing.T) {
-	soakDuration(t)
+	testlevel.RequireRelease(t)
 	idle1, idle2 := connProfile{"h1s", idlePath}, connProfile{"h2", idlePath}
 	for _, tt := range []struct {
 		name, limit, remedy string
@@ -94,7 +96,7 @@ func TestSoakConnectionLimit(t *testing.T) {
 
 // The node has plenty of memory here, so its overload protection cannot hide an error in the formula.
 func TestSoakMemoryFormula(t *testing.T) {
-	soakDuration(t)
+	testlevel.RequireRelease(t)
 	type load struct {
 		name   string
 		n      int64

@@ -19,13 +19,13 @@ import (
 	"syscall"
 	"testing"
 	"time"
-)
 
-func TestSoakMemoryLimit(t *testing.T) { serveInControlGroup(t, 512<<20, soakDuration(t)) }
+	"edgecdn/internal/testlevel"
+)
 
 func TestMemoryLimit(t *testing.T) {
 	full(t)
-	serveInControlGroup(t, 160<<20, 0)
+	serveInControlGroup(t, testlevel.Size(160<<20, 512<<20), testlevel.Duration(t, 0))
 }
 
 // serveInControlGroup serves a working set of ten times the memory limit, with purges and with waves of

@@ -16,6 +16,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"edgecdn/internal/testlevel"
 )
 
 // The commits of earlier releases.
@@ -23,11 +25,21 @@ const firstRelease, secondRelease = "e4b49e4", "c12f149"
 
 var releaseBuilds sync.Mutex
 
+// previousRelease returns the newest commit in the table of releases.
+func previousRelease(t *testing.T) string {
+	t.Helper()
+	return strings.TrimSpace(mustRun(t, "../tools/previous-release.sh"))
+}
+
 // releasedEdge returns the binary of an earlier release. It is built once from the Git history, unless
-// an environment variable such as EDGE_RELEASE_c12f149 has its path.
+// an environment variable such as EDGE_RELEASE_c12f149 has its path. Each build takes a minute or two,
+// so the releases before the previous one are left to make test-release.
 func releasedEdge(t *testing.T, commit string) string {
 	t.Helper()
 	full(t)
+	if commit != previousRelease(t) {
+		testlevel.RequireRelease(t)
+	}
 	if program := os.Getenv("EDGE_RELEASE_" + commit); program != "" {
 		return program
 	}
@@ -49,8 +61,13 @@ func releasedEdge(t *testing.T, commit string) string {
 	return program
 }
 
-func TestClusterWithTheSecondRelease(t *testing.T) {
-	program := releasedEdge(t, secondRelease)
+func TestClusterWithThePreviousRelease(t *testing.T) { testClusterWith(t, previousRelease(t)) }
+
+func TestClusterWithTheSecondRelease(t *testing.T) { testClusterWith(t, secondRelease) }
+
+// testClusterWith uses each protocol between a node of this build and one of a release, in both directions.
+func testClusterWith(t *testing.T, commit string) {
+	program := releasedEdge(t, commit)
 	c := &sharedCluster{client: http.DefaultClient}
 	video := &largeFile{body: make([]byte, 34<<20)} // two runs of slices; a run is 32 MiB with one owner
 	rand.Read(video.body)

@@ -21,7 +21,7 @@ func TestNewcomer(t *testing.T) {
 		t.Skipf("SKIPPED: not in a git work tree: %v\n%s", err, out)
 	}
 	help, err := exec.Command("make", "-C", clone).CombinedOutput()
-	for _, target := range []string{"build", "run", "test", "test-full", "soak", "bench", "fuzz", "clean"} {
+	for _, target := range []string{"build", "run", "quick", "test", "test-full", "test-release", "search", "bench", "clean"} {
 		if err != nil || !regexp.MustCompile(`(?m)^ +make `+target+` +\S`).Match(help) {
 			t.Errorf("make alone does not name %s: %v\n%s", target, err, help)
 		}

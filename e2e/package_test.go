@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"edgecdn/internal/testlevel"
 )
 
 var packageBuilds sync.Mutex
@@ -59,7 +61,7 @@ wait $node
 // An installed package serves immediately, reuses the data of an earlier version, and leaves no files
 // behind when it is removed. TestManual runs the unit itself under systemd.
 func TestPackages(t *testing.T) {
-	full(t)
+	testlevel.RequireRelease(t)
 	for _, program := range []string{"debootstrap", "rpm", "unshare", "setpriv"} {
 		requireProgram(t, program)
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	"edgecdn/admin"
+	"edgecdn/internal/testlevel"
 )
 
 // pageTab is a browser tab with the admin page. Scripts may use testdata/page-probe.js.
@@ -137,9 +138,7 @@ func TestPage(t *testing.T) {
 
 // The test sends five minutes of traffic, opens the page, and then replays an hour of events.
 func TestSoakPage(t *testing.T) {
-	if os.Getenv("EDGE_SOAK") == "" {
-		t.Skip("long: runs with EDGE_SOAK, as in make soak")
-	}
+	testlevel.RequireRelease(t)
 	requireProgram(t, "chromium")
 	v, tick := startViewCluster(t, "x"), time.Tick(100*time.Millisecond)
 	for range 3000 {

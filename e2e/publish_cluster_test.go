@@ -10,6 +10,8 @@ import (
 	"time"
 
 	network "edgecdn/e2e/relay"
+
+	"edgecdn/internal/testlevel"
 )
 
 // siteCDN is a cluster that serves a published site.
@@ -245,7 +247,7 @@ func TestPublishKilledAtEachStep(t *testing.T) {
 // The durations are logged for docs/guides/publish.md. If the command needed one round trip per file,
 // the test would time out.
 func TestSoakPublishManyFiles(t *testing.T) {
-	soakDuration(t)
+	testlevel.RequireRelease(t)
 	const files, size = 20_000, 4000
 	cdn := startSiteCDN(t, 3, 25*time.Millisecond)
 	a := cdn.nodes[0]

@@ -17,6 +17,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"edgecdn/internal/testlevel"
 )
 
 // releaseVersion is the version for which builtPackages builds a complete release.
@@ -29,7 +31,7 @@ func releaseEnv() []string {
 
 // A release built in another directory, with other file times and modes, is byte-identical.
 func TestReproducible(t *testing.T) {
-	full(t)
+	testlevel.RequireRelease(t)
 	first, source := builtPackages(t, releaseVersion), copyOfSource(t)
 	writeFile(t, filepath.Join(source, "deploy", "admin.token"), "not tracked, so not released")
 	cmd := exec.Command("sh", "-ec", `git init -q; git add -f . ':!deploy/admin.token'; chmod -R go= .; umask 077; make release VERSION=`+releaseVersion)

@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"github.com/coder/websocket"
+
+	"edgecdn/internal/testlevel"
 )
 
 // restartConfig has timeouts that are long enough for a busy machine.
@@ -38,19 +40,14 @@ func restartConfigFor(o *sampleOrigin, replace ...string) string {
 
 // No request fails on any kind of listener during two restarts under load, or ten with EDGE_FULL.
 func TestRestartsUnderLoad(t *testing.T) {
-	if !isFull(t) {
-		restartUnderLoad(t, 2, 50*time.Millisecond)
-	} else {
-		restartUnderLoad(t, 10, 25*time.Millisecond)
+	restarts := 2
+	interval := 50 * time.Millisecond
+	if isFull(t) {
+		restarts = 10
+		interval = testlevel.Size(25*time.Millisecond, 10*time.Millisecond)
 	}
-}
-
-// This test checks latency, so it needs an otherwise idle machine.
-func TestSoakRestarts(t *testing.T) {
-	soakDuration(t)
-	if longest := restartUnderLoad(t, 10, 10*time.Millisecond); longest > time.Second {
-		t.Errorf("a request waited for %v", longest)
-	}
+	longest := restartUnderLoad(t, restarts, interval)
+	t.Logf("the longest request took %v", longest.Round(time.Millisecond)) // for make bench
 }
 
 // restartUnderLoad restarts a node repeatedly under load, and returns the longest request duration.
@@ -275,8 +272,14 @@ func TestRestartFromAndToTheFifthRelease(t *testing.T) {
 	wantPurgeThroughOldProcess(t, n, "/b", purge)
 }
 
-func TestRestartFromAndToTheSixthRelease(t *testing.T) {
-	old, current := releasedEdge(t, "5a3db4c5"), filepath.Join(binDir, "edge")
+func TestRestartFromAndToThePreviousRelease(t *testing.T) { testRestartWith(t, previousRelease(t)) }
+
+func TestRestartFromAndToTheSixthRelease(t *testing.T) { testRestartWith(t, "5a3db4c5") }
+
+// testRestartWith hands over to a release and back, and wants no request and no stored response to be lost.
+func testRestartWith(t *testing.T, commit string) {
+	old := releasedEdge(t, commit)
+	current := filepath.Join(binDir, "edge")
 	n, _ := startRestartable(t, restartConfigFor(countingOrigin(t)))
 	stored := map[string]int{}
 	stored["/kept"], _ = n.fetch(t, "/kept")

@@ -19,14 +19,11 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"edgecdn/internal/testlevel"
 )
 
-func TestSlowConnections(t *testing.T) { testStalledConnections(t, 2000) }
-
-func TestSoakSlowConnections(t *testing.T) {
-	soakDuration(t)
-	testStalledConnections(t, 10_000)
-}
+func TestSlowConnections(t *testing.T) { testStalledConnections(t, testlevel.Size(2000, 10_000)) }
 
 // dialFrom connects from the given loopback address. It returns nil if the node resets the connection.
 func dialFrom(t *testing.T, from, to string) net.Conn {
@@ -185,9 +182,7 @@ func TestUnusedInheritedSocketIsLogged(t *testing.T) {
 	n.awaitOutput(t, "WARN", "an inherited socket is unused", "fd:spare", address)
 }
 
-func TestHandshakeFlood(t *testing.T) { handshakeFlood(t, 2*time.Second) }
-
-func TestSoakHandshakeFlood(t *testing.T) { handshakeFlood(t, soakDuration(t)) }
+func TestHandshakeFlood(t *testing.T) { handshakeFlood(t, testlevel.Duration(t, 2*time.Second)) }
 
 // handshakeFlood starts TLS handshakes from one network as fast as possible for d. If none has been
 // refused by then, it continues for a limited time until one is.

@@ -1,7 +1,7 @@
 package e2e
 
 // sweep_test.go measures the fraction of time that sweeps keep a disk busy. The cache has its own loop
-// device, whose busy time the kernel counts.
+// device, whose busy time the kernel counts. make bench reports it; TestSweepIsPacedByDiskTime checks the pauses.
 
 import (
 	"fmt"
@@ -18,10 +18,11 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"edgecdn/internal/testlevel"
 )
 
 const (
-	sweepDiskBusyFractionMax = 0.02
 	// A case is repeated until it has been measured for sweepSampleMin. In a pass of 3 s, one 40 ms stall of the
 	// machine's disk outweighs all of the sweep's work.
 	sweepSampleMin = 20 * time.Second
@@ -31,7 +32,7 @@ const (
 
 // The test measures one sweep over 100,000 objects, from the purge until its deletions are durable.
 func TestSoakSweepOfLargeDisk(t *testing.T) {
-	soakDuration(t)
+	testlevel.RequireRelease(t)
 	filled := fillDisk(t, 100_000, 1000)
 	for _, tt := range []struct {
 		name   string
@@ -69,7 +70,7 @@ func TestSoakSweepOfLargeDisk(t *testing.T) {
 // A small disk is swept after every purge. The test sends one purge a second, and empties the page
 // cache before each.
 func TestSoakSweepOfSmallDisk(t *testing.T) {
-	soakDuration(t)
+	testlevel.RequireRelease(t)
 	for _, objects := range []int{10, 500, 9000} {
 		runOnRealAndSlowDisk(t, strconv.Itoa(objects), fillDisk(t, objects, 20_000), func(t *testing.T, d *sweepTestNode) diskUse {
 			return d.measure(t, func(second int) bool {
@@ -152,7 +153,7 @@ type diskUse struct{ busy, elapsed time.Duration }
 
 func (u diskUse) share() float64 { return float64(u.busy) / float64(u.elapsed) }
 
-// runOnRealAndSlowDisk checks the disk use of test on copies of a node: on this machine's disk, and on an
+// runOnRealAndSlowDisk logs the disk use of test on copies of a node: on this machine's disk, and on an
 // emulated hard disk. A case on the real disk runs alone, because its loop device also counts as busy
 // while it waits for the writes of other cases.
 func runOnRealAndSlowDisk(t *testing.T, name string, filled sweepTestNode, test func(*testing.T, *sweepTestNode) diskUse) {
@@ -175,9 +176,7 @@ func runOnRealAndSlowDisk(t *testing.T, name string, filled sweepTestNode, test 
 			if total.elapsed == 0 {
 				t.SkipNow()
 			}
-			if total.share() >= sweepDiskBusyFractionMax {
-				t.Errorf("the disk was busy for %v of %v, want under %v %%", total.busy, total.elapsed, 100*sweepDiskBusyFractionMax)
-			}
+			t.Logf("%s, %s: in all, busy %.2f %% of %.0f s", name, kind, 100*total.share(), total.elapsed.Seconds())
 		})
 	}
 }

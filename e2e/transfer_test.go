@@ -18,17 +18,16 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"edgecdn/cmd/origin/script"
+	"edgecdn/internal/testlevel"
 )
 
 // Uploads and downloads arrive intact when the client, the origin or both pause. The test covers every
 // protocol, uploads with and without Content-Length, and cacheable and uncacheable downloads.
 func TestStalls(t *testing.T) {
-	transferWithStalls(t, 6_000_000, 2, 150*time.Millisecond)
-}
-
-func TestSoakStalls(t *testing.T) {
-	soakDuration(t)
-	transferWithStalls(t, 1<<30, 5, 2*time.Second)
+	size := testlevel.Size[int64](6_000_000, 1<<30)
+	stalls := testlevel.Size(2, 5)
+	pause := testlevel.Size(150*time.Millisecond, 2*time.Second)
+	transferWithStalls(t, size, stalls, pause)
 }
 
 // everyProtocol is protocols plus HTTP/1.1 over TLS.

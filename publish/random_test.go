@@ -11,28 +11,21 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"edgecdn/internal/testlevel"
+	"edgecdn/internal/testseed"
 )
 
 func TestRandomOperations(t *testing.T) {
-	seeds := 50
+	seeds := testlevel.Size[uint64](50, 1000)
 	if testing.Short() {
 		seeds = 5
 	}
-	runSeeds(t, seeds)
-}
-
-func TestSoakRandomOperations(t *testing.T) {
-	if os.Getenv("EDGE_SOAK") == "" {
-		t.Skip("runs in make soak")
-	}
-	runSeeds(t, 1000)
-}
-
-func runSeeds(t *testing.T, seeds int) {
-	for seed := range seeds {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+	first, count := testseed.Range(t, 0, seeds)
+	for seed := first; seed < first+count; seed++ {
+		t.Run(fmt.Sprint("EDGE_SEED=", seed), func(t *testing.T) {
 			inCluster(t, 1, func(t *testing.T, nodes []*testNode) {
-				s := &simulation{testCluster: nodes[0].cluster, rand: rand.New(rand.NewPCG(uint64(seed), 0)), confirmedVersions: map[Hash][]File{}}
+				s := &simulation{testCluster: nodes[0].cluster, rand: rand.New(rand.NewPCG(seed, 0)), confirmedVersions: map[Hash][]File{}}
 				nodes[0].stop()
 				s.slowNetwork, s.announceHeads, nodes[0].cfg.Keep = true, true, []int{1, 2, 3, 5, keepMax}[seed%5]
 				nodes[0].start()

@@ -22,6 +22,7 @@ import (
 	"edgecdn/cache"
 	"edgecdn/cache/cachetest"
 	"edgecdn/cache/store"
+	"edgecdn/internal/testlevel"
 	"edgecdn/internal/testseed"
 	"edgecdn/internal/unit"
 	httpmessage "edgecdn/message"
@@ -258,7 +259,7 @@ func (n *realNode) randomPurge(rng *rand.Rand, gone purgedUpTo) {
 // purge may be served again.
 func TestRestarts(t *testing.T) {
 	rounds := 8
-	if os.Getenv("EDGE_FULL") != "" {
+	if testlevel.Full() {
 		rounds = 60
 	}
 	rng := rand.New(rand.NewPCG(testseed.For(t), 0))

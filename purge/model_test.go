@@ -2,11 +2,11 @@ package purge
 
 import (
 	"math/rand/v2"
-	"os"
 	"slices"
 	"syscall"
 	"testing"
 
+	"edgecdn/internal/testlevel"
 	"edgecdn/internal/testseed"
 )
 
@@ -131,7 +131,7 @@ func (m *memFS) isDead() bool {
 // log.
 func TestModel(t *testing.T) {
 	logs := 2
-	if os.Getenv("EDGE_FULL") != "" {
+	if testlevel.Full() {
 		logs = 60
 	}
 	seed := testseed.For(t)

@@ -2,8 +2,6 @@ package purge
 
 import (
 	"maps"
-	"math/rand/v2"
-	"os"
 	"slices"
 	"testing"
 
@@ -57,24 +55,10 @@ func TestSimulationWithImages(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long simulation")
 	}
-	first, seeds := uint64(1), uint64(60)
-	if os.Getenv("EDGE_TEST_SEED") != "" {
-		first, seeds = testseed.For(t), 1
-	}
-	simulateWithSnapshots(t, first, seeds)
-}
-
-func TestSoakSimulationWithImages(t *testing.T) {
-	if os.Getenv("EDGE_SOAK") == "" {
-		t.Skip("EDGE_SOAK is not set")
-	}
-	simulateWithSnapshots(t, rand.Uint64()>>16, 2000)
-}
-
-func simulateWithSnapshots(t *testing.T, first, seeds uint64) {
+	first, seeds := testseed.Range(t, 1, 60)
 	for seed := first; seed < first+seeds; seed++ {
 		if s := runScenarioWith(t, seed, fullBarrier, true); s.failure != "" {
-			t.Errorf("EDGE_TEST_SEED=%d: %s", seed, s.failure)
+			t.Errorf("EDGE_SEED=%d: %s", seed, s.failure)
 		}
 	}
 }

@@ -5,7 +5,6 @@ package purge
 import (
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"syscall"
 	"testing"
@@ -236,13 +235,13 @@ func (s *sim) describeDivergence() string {
 	return ""
 }
 
-// TestSimulation runs many seeds, or only the one in EDGE_TEST_SEED.
 func TestSimulation(t *testing.T) {
+	fixed := uint64(200)
 	if testing.Short() {
-		simulate(t, 1, 20)
-	} else {
-		simulate(t, 1, 200)
+		fixed = 20
 	}
+	first, seeds := testseed.Range(t, 1, fixed)
+	simulate(t, first, seeds)
 }
 
 // These seeds exposed bugs in the past.
@@ -262,31 +261,17 @@ func TestSimulationSeeds(t *testing.T) {
 		189397764861001, // a log was evicted while its restoration was being written
 	} {
 		if s := runScenario(t, seed); s.failure != "" {
-			t.Errorf("EDGE_TEST_SEED=%d: %s", seed, s.failure)
+			t.Errorf("EDGE_SEED=%d: %s", seed, s.failure)
 		}
 	}
 }
 
-func TestSoakSimulation(t *testing.T) {
-	if os.Getenv("EDGE_SOAK") == "" {
-		t.Skip("EDGE_SOAK is not set")
-	}
-	simulate(t, rand.Uint64()>>16, 10_000)
-}
-
-func simulate(t *testing.T, first uint64, seeds int) {
-	if text := os.Getenv("EDGE_TEST_SEED"); text != "" {
-		if s := runScenario(t, testseed.For(t)); s.failure != "" {
-			t.Fatal(s.failure)
-		}
-		return
-	}
+func simulate(t *testing.T, first, seeds uint64) {
 	var purges, listed, converged, fences, adopted, evicted, served, refused int
-	for i := range seeds {
-		seed := first + uint64(i)
+	for seed := first; seed < first+seeds; seed++ {
 		s := runScenario(t, seed)
 		if s.failure != "" {
-			t.Errorf("EDGE_TEST_SEED=%d: %s", seed, s.failure)
+			t.Errorf("EDGE_SEED=%d: %s", seed, s.failure)
 		}
 		purges, listed, converged, fences, adopted = purges+len(s.purges), listed+s.listedNodeCount, converged+s.convergedReceiptCount, fences+int(s.fenceCount), adopted+int(s.fullPurgeCount)
 		evicted += s.evictedLogCount

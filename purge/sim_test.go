@@ -2,7 +2,7 @@ package purge
 
 // sim_test.go simulates the logs, state machines, caches and network of several nodes, with injected
 // faults. It uses one event queue and virtual time, so a seed determines the whole run.
-// EDGE_TEST_SEED=N replays a seed.
+// EDGE_SEED=N replays a seed.
 
 import (
 	"container/heap"

@@ -9,8 +9,6 @@ package purge
 import (
 	"fmt"
 	"maps"
-	"math/rand/v2"
-	"os"
 	"slices"
 	"testing"
 	"time"
@@ -261,7 +259,7 @@ func runTurnover(t *testing.T, seed uint64) *simTurnover {
 	for s.now < 90*time.Second && s.failure == "" {
 		s.run(s.now + time.Duration(s.rng.IntN(120))*time.Millisecond)
 		s.randomStep(seed%2 == 0)
-		if os.Getenv("EDGE_TEST_SEED") != "" {
+		if testseed.Replaying() {
 			s.logChanges(logged)
 		}
 	}
@@ -274,12 +272,11 @@ func runTurnover(t *testing.T, seed uint64) *simTurnover {
 }
 
 func TestSimulationOfTurnover(t *testing.T) {
-	first, seeds := uint64(1), uint64(30)
-	if os.Getenv("EDGE_TEST_SEED") != "" {
-		first, seeds = testseed.For(t), 1
-	} else if testing.Short() {
-		seeds = 10
+	fixed := uint64(30)
+	if testing.Short() {
+		fixed = 10
 	}
+	first, seeds := testseed.Range(t, 1, fixed)
 	simulateTurnover(t, first, seeds)
 }
 
@@ -335,13 +332,6 @@ func (s *simTurnover) settle() {
 	}
 }
 
-func TestSoakTurnover(t *testing.T) {
-	if os.Getenv("EDGE_SOAK") == "" {
-		t.Skip("EDGE_SOAK is not set")
-	}
-	simulateTurnover(t, rand.Uint64()>>16, 1000)
-}
-
 func simulateTurnover(t *testing.T, first, seeds uint64) {
 	counts := map[string]int{
 		"gone": 0, "in": 0, "release": 0, "replacements": 0,
@@ -350,7 +340,7 @@ func simulateTurnover(t *testing.T, first, seeds uint64) {
 	for seed := first; seed < first+seeds; seed++ {
 		s := runTurnover(t, seed)
 		if s.failure != "" {
-			t.Errorf("EDGE_TEST_SEED=%d: %s", seed, s.failure)
+			t.Errorf("EDGE_SEED=%d: %s", seed, s.failure)
 		}
 		for what, n := range s.counts {
 			counts[what] += n

@@ -8,11 +8,11 @@ package purge
 import (
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"testing"
 	"time"
 
+	"edgecdn/internal/testlevel"
 	"edgecdn/internal/testseed"
 )
 
@@ -134,9 +134,7 @@ func TestRollingRestartsOf64Nodes(t *testing.T) {
 }
 
 func TestSoakRollingRestartsOf64Nodes(t *testing.T) {
-	if os.Getenv("EDGE_SOAK") == "" {
-		t.Skip("EDGE_SOAK is not set")
-	}
+	testlevel.RequireRelease(t)
 	seed := testseed.For(t)
 	t.Run("eight at a time while all others purge", func(t *testing.T) { rollingRestarts(t, seed, 8, 56) })
 	t.Run("one at a time", func(t *testing.T) { rollingRestarts(t, seed, 1, 4) })
@@ -203,9 +201,7 @@ func TestRestartsRestoresAndClones(t *testing.T) {
 }
 
 func TestSoakRestartsRestoresAndClones(t *testing.T) {
-	if os.Getenv("EDGE_SOAK") == "" {
-		t.Skip("EDGE_SOAK is not set")
-	}
+	testlevel.RequireRelease(t)
 	rng := rand.New(rand.NewPCG(testseed.For(t), 0))
 	for _, logs := range []int{256, 256, logsMax, logsMax} { // more restarts than the limit, so that logs are evicted
 		simulateRestartsAndRestores(t, rng.Uint64(), logs/4, logs)

@@ -2,7 +2,6 @@ package purge
 
 import (
 	"math/rand/v2"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -291,21 +290,19 @@ func runMaintenance(t *testing.T, seed uint64) *sim {
 }
 
 func TestSimulationOfMaintenance(t *testing.T) {
-	first, seeds, receipts := uint64(1), uint64(100), 0
-	if os.Getenv("EDGE_TEST_SEED") != "" {
-		first, seeds = testseed.For(t), 1
-	} else if os.Getenv("EDGE_SOAK") != "" {
-		first, seeds = rand.Uint64()>>16, 2000
-	} else if testing.Short() {
-		seeds = 20
+	fixed := uint64(100)
+	if testing.Short() {
+		fixed = 20
 	}
+	first, seeds := testseed.Range(t, 1, fixed)
+	receipts := 0
 	for seed := first; seed < first+seeds; seed++ {
 		s := runMaintenance(t, seed)
 		if receipts += s.receiptsWithLeftCount; s.failure != "" {
-			t.Errorf("EDGE_TEST_SEED=%d: %s", seed, s.failure)
+			t.Errorf("EDGE_SEED=%d: %s", seed, s.failure)
 		}
 	}
-	if receipts == 0 && seeds > 1 {
+	if receipts == 0 && seeds >= 20 {
 		t.Error("no receipt converged without a node that had left, want some")
 	}
 }

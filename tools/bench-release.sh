@@ -26,7 +26,7 @@ provide() {
 }
 
 if [ -z "$old" ]; then
-	old=$(awk -F '`' '/^\| [0-9.]+ \| `[0-9a-f]+` \|/ { print $2; exit }' docs/reference/compatibility.md)
+	old=$(tools/previous-release.sh)
 fi
 provide old "$old"
 provide new "$new"

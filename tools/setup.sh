@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# setup.sh test|full|kubernetes|bench: installs the Debian packages that tests or benchmarks
+# setup.sh test|full|release|kubernetes|bench: installs the Debian packages that tests or benchmarks
 # need, if permitted. Otherwise it lists the tests that will be skipped.
 set -euo pipefail
 
@@ -23,10 +23,11 @@ node nodejs the check of JavaScript, and tests with clients and servers from npm
 npm npm the check of JavaScript, and tests with clients and servers from npm
 /usr/lib/python3/dist-packages/grpc python3-grpcio tests with the gRPC of Python
 /usr/lib/python3/dist-packages/websockets python3-websockets tests with the WebSockets of Python
-dockerd docker.io tests of the images
+iptables iptables tests with a firewall
+zsync zsync the test of updates with zsync'
+release_needs='dockerd docker.io tests of the images
 docker-compose docker-compose tests of the compose file
 busybox busybox-static tests of the images
-iptables iptables tests of the images
 ansible-playbook ansible-core the test of the Ansible playbook
 debootstrap debootstrap tests of the packages
 sshd openssh-server layer 4 tests with ssh
@@ -40,7 +41,6 @@ dnsperf dnsperf layer 4 tests with DNS
 iperf3 iperf3 layer 4 tests with iperf3
 gtlsserver ngtcp2-server layer 4 tests with QUIC
 qemu-aarch64 qemu-user the test of the arm64 binary
-zsync zsync the test of updates with zsync
 rpm rpm tests of the packages'
 kubernetes_needs='containerd containerd tests on Kubernetes
 runc runc tests on Kubernetes
@@ -68,9 +68,10 @@ gdnsd gdnsd the comparison with gdnsd'
 case "${1:-}" in
 test) needs=$test_needs ;;
 full) needs=$full_needs ;;
+release) needs=$release_needs ;;
 kubernetes) needs=$kubernetes_needs ;;
 bench) needs=$bench_needs ;;
-*) echo "usage: tools/setup.sh test|full|kubernetes|bench" >&2; exit 2 ;;
+*) echo "usage: tools/setup.sh test|full|release|kubernetes|bench" >&2; exit 2 ;;
 esac
 
 PATH=$PATH:/usr/sbin:/sbin

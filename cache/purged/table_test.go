@@ -15,6 +15,7 @@ import (
 
 	"edgecdn/cache/policy"
 	"edgecdn/cache/store"
+	"edgecdn/internal/testseed"
 	"edgecdn/message"
 	"edgecdn/route"
 )
@@ -83,14 +84,15 @@ func TestGenerationsMatchAMap(t *testing.T) {
 
 // The filter rejects nearly all names that were not purged.
 func TestFilterFalsePositives(t *testing.T) {
+	rng := testseed.Rand(t)
 	table := newGenerationTable(10_000)
 	for range 10_000 {
-		hash := rand.Uint64()
+		hash := rng.Uint64()
 		table.allocSlot(hash).key.Store(hash)
 	}
 	wrong := 0
 	for range 10_000 {
-		if table.filter.mayHave(rand.Uint64()) {
+		if table.filter.mayHave(rng.Uint64()) {
 			wrong++
 		}
 	}
@@ -161,9 +163,10 @@ func TestPurgesFull(t *testing.T) {
 			t.Errorf("%v, applied %v, full %v; want %v, full %v", err, applied, full, want, wantFull)
 		}
 	}
+	rng := testseed.Rand(t)
 	hashed := make([]hashedName, acceptedGenerationsMax+1)
 	for i := range generationsMax + 2 {
-		hashed[i] = hashedName{hash: rand.Uint64(), kind: Group}
+		hashed[i] = hashedName{hash: rng.Uint64(), kind: Group}
 	}
 	g.invalidate([]uint64{1, 2, 3}, nil, 0)
 	apply(hashed[:generationsMax-1], nil, false)

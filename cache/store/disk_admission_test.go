@@ -2,11 +2,11 @@ package store
 
 import (
 	"errors"
-	"math/rand/v2"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"edgecdn/internal/testseed"
 	"edgecdn/internal/unit"
 )
 
@@ -86,7 +86,8 @@ func TestWriteRateLimiter(t *testing.T) {
 func TestSeenFilter(t *testing.T) {
 	const keys = 10_000
 	f := newSeenFilter(keys)
-	hash := func() Hash { return Hash{rand.Uint64(), rand.Uint64()} }
+	rng := testseed.Rand(t)
+	hash := func() Hash { return Hash{rng.Uint64(), rng.Uint64()} }
 	var known []Hash
 	wrong := 0
 	for range keys {

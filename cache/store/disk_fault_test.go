@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+
+	"edgecdn/internal/testseed"
 )
 
 // A segment is abandoned after repeated write errors. The directory is used again as soon as it accepts
@@ -69,11 +71,12 @@ func TestDiskStaleDirectory(t *testing.T) {
 	const n = 20
 	fillDisk(t, r.Disk, 0, n, 1000)
 	waitUntil(t, "all is written", r.allWritten)
+	rng := testseed.Rand(t)
 	for _, bad := range dirs { // fail each in turn, so that both lookup orders are tested
 		fs.inject(failOps(syscall.EROFS, bad, "write", "create"))
 		mustPut(t, r.Disk, keyOf(r.Disk, 1000), 1001<<32, 1000)
 		waitUntil(t, "the directory is out of use", func() bool {
-			_ = r.put(keyOf(r.Disk, rand.IntN(1000)+2000), 1<<32, 1000)
+			_ = r.put(keyOf(r.Disk, rng.IntN(1000)+2000), 1<<32, 1000)
 			serving := 0
 			for _, s := range r.Stats().Directories {
 				if s.State == "serving" {
@@ -121,9 +124,10 @@ func TestDiskFailingDirectory(t *testing.T) {
 			fillDisk(t, r.Disk, 0, 100, 2000)
 			waitUntil(t, "all is written", r.allWritten)
 			fs.inject(failOps(fault, bad, "write", "create"))
+			rng := testseed.Rand(t)
 			waitUntil(t, "the directory is out of use", func() bool {
 				_ = r.put(keyOf(r.Disk, 1), 2<<32, 2000)
-				_ = r.put(keyOf(r.Disk, rand.IntN(1000)+2000), 2<<32, 2000)
+				_ = r.put(keyOf(r.Disk, rng.IntN(1000)+2000), 2<<32, 2000)
 				return r.Stats().Directories[0].State != "serving"
 			})
 			for i := 200; i < 300; i++ {

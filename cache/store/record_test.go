@@ -3,18 +3,20 @@ package store
 import (
 	"bytes"
 	"errors"
-	"math/rand/v2"
 	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
+
+	"edgecdn/internal/testseed"
 )
 
 func TestRecordRoundTrip(t *testing.T) {
+	rng := testseed.Rand(t)
 	groups := make([]uint64, groupsMax)
 	for i := range groups {
-		groups[i] = rand.Uint64()
+		groups[i] = rng.Uint64()
 	}
 	body := testBody(1, 200_000)
 	for name, h := range map[string]objectHead{
@@ -26,7 +28,7 @@ func TestRecordRoundTrip(t *testing.T) {
 			Stored: -1, FreshUntil: 1<<63 - 1, KeepUntil: -1 << 63, Order: 1<<64 - 1}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			h.hash = Hash{rand.Uint64(), rand.Uint64()}
+			h.hash = Hash{rng.Uint64(), rng.Uint64()}
 			if h.fillID == 0 && h.flags == 0 {
 				h.bodyBytes = int(h.meta.Length)
 			}
@@ -102,8 +104,9 @@ func TestTableRoundTrip(t *testing.T) {
 	if _, err := readTable(bytes.NewReader(file), 8, int64(len(file))); !errors.Is(err, errInvalidSegment) {
 		t.Errorf("table of another segment: %v", err)
 	}
+	rng := testseed.Rand(t)
 	for range 2000 {
-		i := unit*unitBytes + rand.IntN(len(file)-unit*unitBytes)
+		i := unit*unitBytes + rng.IntN(len(file)-unit*unitBytes)
 		file[i] ^= 1
 		got, err := readTable(bytes.NewReader(file), 9, int64(len(file)))
 		if err == nil && !cmp.Equal(entries, got, cmp.AllowUnexported(tableEntry{})) {

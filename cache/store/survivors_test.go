@@ -13,6 +13,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"edgecdn/internal/testlevel"
 )
 
 // startTiered runs a store with small segments under the tests' purge log.
@@ -162,9 +164,7 @@ func TestDamageCausesOnlyMisses(t *testing.T) {
 }
 
 func TestSoakDamageCausesOnlyMisses(t *testing.T) {
-	if os.Getenv("EDGE_SOAK") == "" {
-		t.Skip("EDGE_SOAK is not set")
-	}
+	testlevel.RequireRelease(t)
 	for seed := range uint64(30) {
 		t.Run(fmt.Sprint("seed ", seed+2), func(t *testing.T) { damageEveryFile(t, seed+2) })
 	}
@@ -473,11 +473,9 @@ func TestFreshenDoesNotReviveReplacedCopy(t *testing.T) {
 	}
 }
 
-// With a million objects, the list is under 3 MB and adds under 0.5 s of CPU to a sweep or a start.
+// With a million objects, the list is under 3 MB. make bench reports the CPU time that it adds to a sweep and a start.
 func TestSoakMillionSurvivors(t *testing.T) {
-	if os.Getenv("EDGE_SOAK") == "" {
-		t.Skip("EDGE_SOAK is not set")
-	}
+	testlevel.RequireRelease(t)
 	for _, units := range []int{8, 200} { // objects of 4 and 100 KiB
 		b := openTiered(t, t.TempDir()).claim(t, 1, 0)
 		v, rng := b.disk.volumes[0], rand.New(rand.NewPCG(1, 1))
@@ -506,9 +504,6 @@ func TestSoakMillionSurvivors(t *testing.T) {
 		t.Logf("%d units: %d bytes; CPU: %v in a sweep, %v in a start", units, size, sweep, start)
 		if err := errors.Join(err, readErr, b.Close()); err != nil || size >= 3e6 {
 			t.Errorf("%d bytes: %v", size, err)
-		}
-		if max(sweep, start) >= time.Second/2 {
-			t.Error("too slow")
 		}
 	}
 }

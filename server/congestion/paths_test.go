@@ -5,10 +5,11 @@ package congestion
 import (
 	"fmt"
 	"math"
-	"os"
 	"slices"
 	"testing"
 	"time"
+
+	"edgecdn/internal/testlevel"
 )
 
 var (
@@ -200,9 +201,7 @@ func TestFairnessOnAverage(t *testing.T) {
 }
 
 func TestSoakFairness(t *testing.T) {
-	if os.Getenv("EDGE_SOAK") == "" {
-		t.Skip("endurance run: runs with EDGE_SOAK=10m, as in make soak")
-	}
+	testlevel.RequireRelease(t)
 	checkCubicShare(t, cubicShareRuns)
 }
 

@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
-	"os"
 	"strconv"
 	"testing"
 	"time"
+
+	"edgecdn/internal/testlevel"
+	"edgecdn/internal/testseed"
 )
 
 // maxSlowdown is the highest allowed ratio of BBR's time to Reno's.
@@ -114,23 +116,16 @@ func TestRandomPaths(t *testing.T) {
 	checkScenario(t, 534519206369) // a small first response overflows the queue, which ends startup
 }
 
-// TestSoakRandomPaths tries consecutive seeds for the duration in EDGE_SOAK, starting at EDGE_SEED or
-// at random.
+// TestSoakRandomPaths tries more paths, and logs how BBR compares with Reno on them.
 func TestSoakRandomPaths(t *testing.T) {
-	duration, err := time.ParseDuration(os.Getenv("EDGE_SOAK"))
-	if err != nil {
-		t.Skip("endurance run: runs with EDGE_SOAK=10m, as in make soak")
-	}
-	first, err := strconv.ParseUint(os.Getenv("EDGE_SEED"), 10, 64)
-	if err != nil {
-		first = rand.Uint64N(1e12)
-	}
-	var count, worstSeed uint64
+	testlevel.RequireRelease(t)
+	first, count := testseed.Range(t, 30, 200)
+	var worstSeed uint64
 	var logSum, worst float64
-	for end := time.Now().Add(duration); count == 0 || time.Now().Before(end); count++ {
-		single, ratio := checkScenario(t, first+count) // average the first runs: repeating only poor ones would favour BBR
+	for seed := first; seed < first+count; seed++ {
+		single, ratio := checkScenario(t, seed) // average the first runs: repeating only poor ones would favour BBR
 		if logSum += math.Log(single); ratio > worst {
-			worst, worstSeed = ratio, first+count
+			worst, worstSeed = ratio, seed
 		}
 	}
 	t.Logf("%d paths from seed %d: BBR takes %.2f of Reno's time (geometric mean), at worst %.2f (seed %d)",

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"os"
 	"runtime"
 	"strings"
 	"sync"
@@ -14,6 +13,7 @@ import (
 	"time"
 
 	"edgecdn/cache/store"
+	"edgecdn/internal/testlevel"
 	"edgecdn/server/gate"
 )
 
@@ -21,14 +21,7 @@ import (
 // send slow headers, slow bodies, garbage and floods of connections and pipelined requests, or stop
 // reading. Memory must stay bounded, and a well-behaved client must be served.
 func TestSoakFloods(t *testing.T) {
-	text := os.Getenv("EDGE_SOAK")
-	if text == "" {
-		t.Skip("endurance run: runs with EDGE_SOAK=10m, as in make soak")
-	}
-	length, err := time.ParseDuration(text)
-	if err != nil {
-		t.Fatalf("EDGE_SOAK: %v", err)
-	}
+	length := testlevel.SoakTime(t)
 	limits := gate.Limits{HeaderTimeout: 2 * time.Second, StallTimeout: 2 * time.Second, IdleTimeout: time.Hour}
 	limits.ConnectionRequests = 1_000_000_000 // the good client keeps one connection throughout
 	e := startCached(t, setup{limits: limits}, store.Config{}, sizedOrigin)

@@ -6,7 +6,6 @@ package h2
 import (
 	"io"
 	"net/http"
-	"os"
 	"runtime"
 	"strings"
 	"sync"
@@ -16,6 +15,7 @@ import (
 
 	"golang.org/x/net/http2"
 
+	"edgecdn/internal/testlevel"
 	"edgecdn/server/gate"
 )
 
@@ -332,10 +332,7 @@ func (e *testServer) largeWindowConn(t *testing.T) (c *conn) {
 // TestSoakFloods runs all floods concurrently and repeatedly, for the duration in EDGE_SOAK. Every
 // request of a well-behaved client must succeed, and memory must stay bounded.
 func TestSoakFloods(t *testing.T) {
-	long, err := time.ParseDuration(os.Getenv("EDGE_SOAK"))
-	if err != nil {
-		t.Skip("EDGE_SOAK is not set")
-	}
+	long := testlevel.SoakTime(t)
 	o := cachedSetup(t, sizedOrigin)
 	inner := o.handler
 	o.handler = func(w http.ResponseWriter, r *http.Request) {
