@@ -1,4 +1,6 @@
 # `make` without arguments lists the targets that have a "##" comment.
+SHELL    = bash
+.SHELLFLAGS = -o pipefail -c
 GO      ?= go
 RELEASE  = $(shell sed -n 's/^const release = "\(.*\)"/\1/p' cmd/edge/version.go)
 COMMIT   = $(shell git describe --always --dirty --abbrev=7 2>/dev/null)
@@ -17,6 +19,9 @@ build run quick test: export GOTOOLCHAIN = local
 endif
 # go test need not run vet, because the checks do.
 GOTEST   = $(GO) test -vet=off
+# REPORT reads the output of go test -json, and adds the skipped and the slowest tests.
+REPORT   = bin/testreport
+MAKEFLAGS += --no-print-directory
 # Tests that mostly wait run two to a core.
 WAITING  = $(shell expr 2 \* $$(getconf _NPROCESSORS_ONLN))
 # The slow tests are busier: one to a core, and one more for those that only wait.
@@ -25,20 +30,28 @@ SLOW     = $(shell expr 1 + $$(getconf _NPROCESSORS_ONLN))
 UNITS    = $$($(GO) list -e ./... | grep -v '/e2e$$')
 # The race detector skips the tests that only read source or replay traces.
 RACED    = $$($(GO) list -e ./... | grep -vxE 'edgecdn(/e2e|/bench)?')
-# The end-to-end tests that build and install edge. They use about one core, and can share the machine.
-INSTALLS = ^Test(Ansible|Containers|Manual|Packages|Reproducible)$$
+# The simulations of node and purge. The race detector gets two seeds of each.
+SEEDED   = ^TestSimulation(WithImages|OfTurnover|OfMaintenance)?$$
+# The end-to-end test that builds and installs edge. It uses about one core, and can share the machine.
+INSTALLS = ^TestManual$$
 # The compiler needs less CPU time with a large heap and one thread. The tests must not inherit these settings.
 COMPILE  = GOGC=400 GOMAXPROCS=1 GODEBUG=madvdontneed=0 $(GO) list -p $(SLOW) -export -f '{{""}}'
 # Installation prefix.
 PREFIX  ?= /usr/local
-# How long each fuzz target and each soak test runs.
+# How long make search runs, each endurance test of make test-release, and each target of make fuzz.
+TIME     ?= 30m
+SOAKTIME ?= 1m
 FUZZTIME ?= 10s
-SOAKTIME ?= 10m
+# The parts of make bench. The flags in BENCH select among the tables of the first.
+BENCH_PARTS = $(or $(ONLY),$(if $(BENCH),peers,peers release limits))
 # The packages in which a mistake leaks or loses data.
 MUTATE ?= access access/htpasswd access/signedurl cache/cachekey cache/policy cache/purged dictionary measure message origin/files publish/rules purge/forms
 
 .DEFAULT_GOAL := help
-.PHONY: help build dist package image release install run quick test test-full test-kubernetes simulate soak check check-basic check-shell check-js check-idle check-full-idle check-modules compile compile-full unit race without-race e2e e2e-full e2e-install bench bench-release bench-short bench-hitratio bench-store fuzz mutate setup setup-full deploy-test clean
+.PHONY: help build dist package image release install run quick test test-full test-release search bench check setup mutate clean
+.PHONY: bench-peers bench-release bench-limits bench-short bench-hitratio bench-store soak fuzz simulate test-kubernetes
+.PHONY: setup-full setup-release check-basic check-shell check-js check-idle check-full-idle check-modules deploy-test
+.PHONY: compile compile-full unit unit-short race without-race e2e e2e-full e2e-install $(REPORT)
 
 help: ## print this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -75,56 +88,30 @@ quick: check-basic ## gofmt, vet, the short unit tests and one seed of the combi
 
 # -j2 pairs a step that mostly waits with one that computes.
 test: ## set up; gofmt, vet, the short unit and end-to-end tests, and ten seeds of the simulation
-	@$(MAKE) --no-print-directory -j2 setup compile
-	$(GOTEST) -short -p $(WAITING) $(UNITS)
-	@$(MAKE) --no-print-directory -j2 check-idle e2e
+	@$(MAKE) -j2 timed-setup timed-compile
+	@$(MAKE) timed-unit-short
+	@$(MAKE) -j2 timed-check-idle timed-e2e
 	@echo "SKIPPED: staticcheck, the race detector and the slow tests (make test-full runs them)"
 
 # .ci/run sets EDGE_FULL_LIST to a file, in which make test lists the end-to-end tests that
 # EDGE_FULL changes. make test-full then omits the others.
 test-full: export EDGE_FULL = 1
-test-full: setup setup-full ## like test, plus all linters, the race detector and the slow tests
-	@$(MAKE) --no-print-directory test-kubernetes
-	@$(MAKE) --no-print-directory -j2 check-full-idle e2e-full
-	@$(MAKE) --no-print-directory -j2 race e2e-install $(if $(EDGE_FULL_LIST),without-race,unit)
+test-full: setup setup-full ## like test, plus all linters, the race detector, the slow tests and the previous release
+	@$(MAKE) -j2 timed-check-full-idle timed-e2e-full
+	@$(MAKE) -j2 timed-race timed-e2e-install timed-$(if $(EDGE_FULL_LIST),without-race,unit)
+	@echo "SKIPPED: packages, containers, Kubernetes, older releases and endurance (make test-release runs them)"
 
-test-kubernetes: ## run docs/guides/kubernetes.md on a real cluster of three nodes; needs root, cgroup v1 and micromamba
-	@tools/setup.sh kubernetes
-	cd deploy/test/kubernetes && $(GOTEST) -timeout 30m
+# -k continues after a step that fails.
+test-release: export EDGE_SOAK = $(SOAKTIME)
+test-release: setup setup-full setup-release ## all tests at their largest, plus packages, containers, Kubernetes, older releases and endurance
+	@$(MAKE) -k timed-unit timed-e2e timed-test-kubernetes
 
-# make test runs the seeds 1 to 10.
-simulate: ## run three whole nodes in simulated time, with SEEDS (default 20) seeds from SEED (default 11)
-	EDGE_SEED=$(or $(SEED),11) EDGE_SEEDS=$(or $(SEEDS),20) $(GOTEST) -count=1 -timeout 0 -v -run '^TestSimulation$$' ./node
+search: setup ## try new seeds and fuzz for TIME (default 30m), and print a command that repeats each failure
+	$(GO) -C tools build -o ../bin/search ./search
+	PATH="$$($(GO) env GOROOT)/bin:$$PATH" bin/search -time $(TIME) -only "$(ONLY)"
 
-# The end-to-end tests run alone, because some check rates and latencies.
-soak: export EDGE_SOAK = $(SOAKTIME)
-soak: setup build ## long kill, flood and endurance runs, SOAKTIME each (default 10m)
-	$(GOTEST) -count=1 -timeout 120m -run '^TestSoak' -v $(UNITS)
-	$(GOTEST) -count=1 -timeout 240m -run '^TestSoak' -v ./e2e
-	EDGE_TEST_SEED=random $(GOTEST) -count=5 -timeout 120m -skip '^TestSoak' ./cache/... ./dnsgeo/... ./pool ./purge ./server/h2
-	@$(MAKE) --no-print-directory simulate SEED=$$(date +%s) SEEDS=1000
-
-bench: build ## measure CPU per request beside nginx and write docs/performance.md; BENCH="-topics miss,pass" for some tables
-	@tools/setup.sh bench
-	$(GO) run ./bench -edge bin/edge -origin bin/origin $(BENCH)
-
-bench-release: build ## compare CPU per request with the last release; OLD and NEW name other commits or programs
-	@tools/setup.sh bench
-	@tools/bench-release.sh "$(GO)" "$(OLD)" "$(or $(NEW),bin/edge)" $(BENCH)
-
-bench-short: build ## run a short benchmark without writing results
-	@tools/setup.sh bench
-	$(GO) run ./bench -short -edge bin/edge -origin bin/origin
-
-bench-hitratio: ## replay traces through edge's eviction policies and others, and write the table and plot
-	EDGE_HITRATIO=all EDGE_HITRATIO_OUT="$(CURDIR)" $(GO) test -count=1 -timeout 90m -run '^TestHitRatio' -v ./bench
-	$(GO) run ./bench -assemble
-
-bench-store: ## run the store's Go benchmarks
-	$(GOTEST) -run '^$$' -bench . -benchmem -timeout 30m ./cache/store
-
-fuzz: ## run each fuzz target for FUZZTIME (default 10s)
-	@tools/fuzz.sh "$(GO)" "$(FUZZTIME)"
+bench: ## measure beside other servers and the last release, and write docs/performance.md; ONLY=release for one part
+	@$(MAKE) $(addprefix bench-,$(BENCH_PARTS))
 
 mutate: ## list changes to the code that its tests do not notice; MUTATE="cache/policy" for some packages
 	@tools/mutate.sh "$(GO)" $(MUTATE)
@@ -132,19 +119,67 @@ mutate: ## list changes to the code that its tests do not notice; MUTATE="cache/
 clean: ## remove build output, but keep the cache in ./data
 	rm -rf bin bench/out
 
-# The individual steps of make test and make test-full.
-setup:
+setup: ## install the Debian packages that make test needs
 	@tools/setup.sh test
+
+# The parts of make bench.
+bench-peers: build
+	@tools/setup.sh bench
+	$(GO) run ./bench -edge bin/edge -origin bin/origin $(BENCH)
+
+bench-release: build
+	@tools/setup.sh bench
+	@tools/bench-release.sh "$(GO)" "$(OLD)" "$(or $(NEW),bin/edge)" $(BENCH)
+
+bench-limits: setup
+	@tools/bench-limits.sh "$(GO)" "$(OLD)"
+
+bench-short: build
+	@tools/setup.sh bench
+	$(GO) run ./bench -short -edge bin/edge -origin bin/origin
+
+bench-hitratio:
+	EDGE_HITRATIO=all EDGE_HITRATIO_OUT="$(CURDIR)" $(GO) test -count=1 -timeout 90m -run '^TestHitRatio' -v ./bench
+	$(GO) run ./bench -assemble
+
+bench-store:
+	$(GOTEST) -run '^$$' -bench . -benchmem -timeout 30m ./cache/store
+
+# Other names.
+soak:
+	@$(MAKE) -k test-release search
+
+fuzz:
+	@tools/fuzz.sh "$(GO)" "$(FUZZTIME)"
+
+# The steps of the tests. With the prefix timed-, a step also prints its time.
+timed-%:
+	@TIMEFORMAT='== $* took %0R s, and %0U + %0S s of CPU'; time $(MAKE) $*
+
+# The rename lets steps that run at once each build it.
+$(REPORT):
+	@$(GO) -C tools build -o ../$@.$$$$ ./testreport && mv $@.$$$$ $@
 
 setup-full:
 	@tools/setup.sh full
+
+setup-release:
+	@tools/setup.sh release
+
+# make test runs the seeds 1 to 10.
+simulate:
+	EDGE_SEED=$(or $(SEED),11) EDGE_SEEDS=$(or $(SEEDS),20) $(GOTEST) -count=1 -timeout 0 -v -run '^TestSimulation$$' ./node
+
+test-kubernetes:
+	@tools/setup.sh kubernetes
+	cd deploy/test/kubernetes && $(GOTEST) -timeout 30m
 
 check-basic:
 	@unformatted=$$(gofmt -l .); if [ -n "$$unformatted" ]; then echo "not formatted (run gofmt -w):"; echo "$$unformatted"; exit 1; fi
 	$(GO) vet ./...
 
 check check-basic check-modules deploy-test: export GOGC = 400
-check: check-basic check-shell
+check: check-basic check-shell ## gofmt, vet, staticcheck, deadcode, shellcheck, actionlint and go mod tidy
 	$(GO) mod tidy -diff
 	$(TOOL) actionlint .github/workflows/*.yml
 	$(TOOL) staticcheck ./...
@@ -162,10 +197,10 @@ check-js:
 	tools/eslint.sh
 
 check-idle:
-	@nice -n 19 $(MAKE) --no-print-directory check-basic check-shell simulate SEED=1 SEEDS=10
+	@nice -n 19 $(MAKE) timed-check-basic check-shell timed-simulate SEED=1 SEEDS=10
 
 check-full-idle:
-	@nice -n 19 $(MAKE) --no-print-directory compile-full check check-js check-modules deploy-test simulate
+	@nice -n 19 $(MAKE) $(addprefix timed-,compile-full check check-js check-modules deploy-test simulate)
 
 compile:
 	$(GO) mod download
@@ -174,23 +209,28 @@ compile:
 # What later steps would otherwise compile while a test waits.
 compile-full:
 	! command -v gcc >/dev/null 2>&1 || CGO_ENABLED=1 $(COMPILE) -race -test $(RACED)
-	GOARCH=arm64 $(COMPILE) ./cmd/edge ./cmd/origin
 
-unit:
-	$(GOTEST) -timeout 20m $(UNITS)
+unit: $(REPORT)
+	$(GOTEST) -json -timeout 60m $(UNITS) | $(REPORT)
 
-# With two seeds of the simulation, and the usual number of random runs. It needs a C compiler.
+unit-short: $(REPORT)
+	$(GOTEST) -json -short -p $(WAITING) $(UNITS) | $(REPORT)
+
+# With the usual number of random runs. It needs a C compiler.
 # By default the detector maps new memory for each large allocation, which costs many page faults.
 # The detector crashes if two timers of a synctest bubble fire at once (go.dev/issue/78156); -cpu 1 prevents that.
 race: export GORACE = atexit_sleep_ms=0 clear_shadow_mmap_threshold=134217728
-race:
+race: $(REPORT)
 	@command -v gcc >/dev/null 2>&1 || { echo "SKIPPED: race detector (no gcc)"; exec $(GOTEST) -timeout 20m $(UNITS); }; \
-	EDGE_FULL= EDGE_SEEDS=2 CGO_ENABLED=1 $(GOTEST) -race -cpu 1 -timeout 20m $(RACED)
+	export EDGE_FULL= CGO_ENABLED=1; \
+	$(GOTEST) -json -race -cpu 1 -timeout 20m -skip '$(SEEDED)' $(RACED) | $(REPORT) && \
+	EDGE_SEEDS=2 $(GOTEST) -race -cpu 1 -timeout 20m -run '$(SEEDED)' ./node ./purge
 
 # The tests that both -short and the race detector may leave out or shorten.
-without-race:
-	files=$$(grep -rlE --include '*_test.go' --exclude-dir e2e '^//go:build !race$$|"EDGE_FULL"' .) && \
-	$(GOTEST) -run "^($$(sed -n 's/^func \(Test[^(]*\).*/\1/p' $$files | paste -sd '|'))$$" $$(dirname $$files | sort -u)
+without-race: $(REPORT)
+	files=$$(grep -rlE --include '*_test.go' --exclude-dir e2e '^//go:build !race$$|testlevel\.Full\(' .) && \
+	$(GOTEST) -json -run "^($$(sed -n 's/^func \(Test[^(]*\).*/\1/p' $$files | paste -sd '|'))$$" $$(dirname $$files | sort -u) | $(REPORT)
+	$(GOTEST) -run '$(SEEDED)' ./purge
 	$(GOTEST) ./server/congestion
 
 # Tests with large dependencies are modules of their own.
@@ -202,13 +242,13 @@ check-modules:
 deploy-test:
 	cd deploy/test && $(GO) test .
 
-e2e:
-	$(GOTEST) -count=1 -timeout 60m -parallel $(if $(EDGE_FULL),$(SLOW),$(WAITING)) ./e2e
+e2e: $(REPORT)
+	$(GOTEST) -json -count=1 -timeout $(if $(EDGE_SOAK),240m,60m) -parallel $(if $(EDGE_FULL)$(EDGE_SOAK),$(SLOW),$(WAITING)) ./e2e | $(REPORT)
 
-e2e-full:
+e2e-full: $(REPORT)
 	@test -z "$(EDGE_FULL_LIST)" -o -s "$(EDGE_FULL_LIST)" || { echo "EDGE_FULL_LIST names no tests: run make test with it first"; exit 1; }
-	$(GOTEST) -count=1 -timeout 60m -parallel $(SLOW) -skip '$(INSTALLS)' \
-		$(if $(EDGE_FULL_LIST),-run "^($$(sort -u "$(EDGE_FULL_LIST)" | paste -sd '|'))$$") ./e2e
+	$(GOTEST) -json -count=1 -timeout 60m -parallel $(SLOW) -skip '$(INSTALLS)' \
+		$(if $(EDGE_FULL_LIST),-run "^($$(sort -u "$(EDGE_FULL_LIST)" | paste -sd '|'))$$") ./e2e | $(REPORT)
 
-e2e-install:
-	$(GOTEST) -count=1 -timeout 60m -run '$(INSTALLS)' ./e2e
+e2e-install: $(REPORT)
+	$(GOTEST) -json -count=1 -timeout 60m -run '$(INSTALLS)' ./e2e | $(REPORT)
