@@ -30,6 +30,8 @@ type Responder struct {
 	log   *slog.Logger
 	stats Stats
 	snap  atomic.Pointer[snapshot]
+	// answering is set once Run answers queries.
+	answering atomic.Bool
 
 	// mu serializes updates of the snapshot.
 	mu  sync.Mutex

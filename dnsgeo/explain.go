@@ -42,6 +42,7 @@ func (r *Responder) Locate(client, name string) (*LocateResult, error) {
 		trace.add("client", "location unknown: if a resolver sends it as the client subnet, the resolver's location is used")
 	}
 	c := pickNodes(&location, network, s.fleet, d, bothFamilies, trace)
+	trace.addOmitted(s.fleet, d)
 	out := &LocateResult{
 		Address: client, Location: location, Network: prefix.Masked().String(), Name: d.name, TTL: int(d.ttl),
 		Scope: max(prefix.Bits(), int(c.hashedPrefixBits)), Down: c.allNodesDown, Reasons: trace.list, Addresses: []string{}, Records: []string{},

@@ -88,6 +88,7 @@ func newFleet(z *zones, nodes []Node, prev *fleet) *fleet {
 		m.siteIndex = f.ensureSite(n)
 		f.nodes = append(f.nodes, m)
 	}
+	f.omitUnreachable()
 	for i := range f.nodes {
 		m := &f.nodes[i]
 		for family := range numFamilies {
@@ -229,7 +230,7 @@ func (f *fleet) needsRebuild(z *zones, nodes []Node) bool {
 		// Load and Lag change constantly, so compare only their effects.
 		same := a.Name == b.Name && a.Site == b.Site && samePoint(a.Coordinates, b.Coordinates) && slices.Equal(a.Addresses, b.Addresses) &&
 			a.Port == b.Port && a.HTTPS == b.HTTPS && a.H2 == b.H2 && a.H3 == b.H3 && a.Weight == b.Weight && a.Shed == b.Shed &&
-			a.Warning == b.Warning
+			a.Warning == b.Warning && a.Unreachable == b.Unreachable
 		return same && exclusionReason(&a, &z.exclusionConfig) == exclusionReason(&b, &z.exclusionConfig)
 	})
 }

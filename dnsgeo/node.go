@@ -2,6 +2,7 @@ package dnsgeo
 
 import (
 	"net/netip"
+	"strings"
 	"time"
 
 	"edgecdn/dnsgeo/geo"
@@ -28,6 +29,8 @@ type Node struct {
 	// Excluded is the reason why the node must not appear in answers, such as ExcludedDead. It is ""
 	// for a node that is serving.
 	Excluded string
+	// Unreachable is a public address that this name server reached before and now cannot, if there is one.
+	Unreachable netip.AddrPort
 	// Cold is set if the node has lost its cache and has not refilled it yet.
 	Cold bool
 	// Lag is how far the node is behind on purges.
@@ -38,6 +41,9 @@ type Node struct {
 	// it from Load.
 	Shed int
 }
+
+// isTakenOut reports whether an operator has excluded the node, by a command or by its weight.
+func (n *Node) isTakenOut() bool { return strings.HasPrefix(n.Excluded, ExcludedByOperator) }
 
 // Reasons for excluding a node from answers. The exported ones are values of Node.Excluded.
 const (

@@ -1,7 +1,7 @@
 package dnsgeo
 
-// reachability.go checks the public addresses of a cluster's other members. It only reports: a name server whose
-// own route is broken would otherwise send every client to itself.
+// reachability.go checks the public addresses of a cluster's other members. omitted.go decides which of the
+// failing ones leave the answers.
 
 import (
 	"context"
@@ -125,22 +125,28 @@ func (h *addressHealth) clearFailures() {
 	h.up, h.contraryResults = true, 0
 }
 
-// Unreachable returns the failing addresses among the current targets, in their order.
-func (r *Reachability) Unreachable(targets []Target) (all []Unreachable) {
+// Unreachable returns the failing addresses among the current targets, in their order. It also returns how many of
+// the targets have a result, because they were reached at some time and are not paused.
+func (r *Reachability) Unreachable(targets []Target) (all []Unreachable, checked int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, t := range targets {
+		hasResult := false
 		for _, address := range t.Addresses {
 			h := r.byNode[t.Node][address]
 			if h == nil || t.Paused {
 				continue
 			}
 			h.mu.Lock()
+			hasResult = hasResult || h.hasResult
 			if h.hasResult && !h.up {
 				all = append(all, Unreachable{t.Node, address, h.err})
 			}
 			h.mu.Unlock()
 		}
+		if hasResult {
+			checked++
+		}
 	}
-	return all
+	return all, checked
 }

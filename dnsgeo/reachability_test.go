@@ -50,7 +50,7 @@ func TestReachability(t *testing.T) {
 			targets.Store(&step.targets)
 			open.Store(step.open)
 			<-time.After(step.seconds * time.Second)
-			got := r.Unreachable(step.targets)
+			got, _ := r.Unreachable(step.targets)
 			if len(got) != step.want || (len(got) > 0 && got[0].Address != v4) {
 				t.Errorf("%s: got %v, want %d reports of %v", step.name, got, step.want, v4)
 			}

@@ -123,6 +123,7 @@ func (r *Responder) Run(ctx context.Context) error {
 	r.mu.Unlock()
 	p.probeAll(ctx)
 	r.refreshFleet(time.Now())
+	r.answering.Store(true)
 	group.Go(func() error { return r.watchNodes(ctx) })
 	group.Go(func() error { return r.runProbes(ctx) })
 	group.Go(func() error { return r.runQueryLog(ctx) })

@@ -11,6 +11,7 @@ import (
 
 	"edgecdn/cluster"
 	"edgecdn/config"
+	"edgecdn/dnsgeo"
 	"edgecdn/view"
 )
 
@@ -27,6 +28,20 @@ func (n *node) dnsProblems() (all []view.Problem) {
 		for _, warning := range n.dns.SteeringWarnings() {
 			all = append(all, nodeProblem(view.Warning, "DNS: NAME", "", time.Time{}).About(warning))
 		}
+		all = append(all, emptyNameProblems(n.dns.EmptyNames())...)
+	}
+	return all
+}
+
+// emptyNameProblems reports the names that have no node left. With a fallback, that may be intended.
+func emptyNameProblems(names []dnsgeo.EmptyName) (all []view.Problem) {
+	const detail = "it has no node, or all are out, gone or stopped; see edge nodes, and the name's sites"
+	for _, name := range names {
+		p := nodeProblem(view.Critical, "DNS has no address for NAME", detail, time.Time{})
+		if name.HasAddress {
+			p = nodeProblem(view.Warning, "DNS answers for NAME come from when_down", detail, time.Time{})
+		}
+		all = append(all, p.About(name.Name))
 	}
 	return all
 }

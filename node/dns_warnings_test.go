@@ -10,6 +10,7 @@ import (
 	"edgecdn/admin"
 	"edgecdn/cluster"
 	"edgecdn/config"
+	"edgecdn/dnsgeo"
 )
 
 func TestCheckWarnsOfClusterSettings(t *testing.T) {
@@ -69,4 +70,11 @@ func TestStartingIsNotReportedAsMissingDNS(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestEmptyNameProblems(t *testing.T) {
+	const detail = "it has no node, or all are out, gone or stopped; see edge nodes, and the name's sites"
+	wantProblems(t, emptyNameProblems([]dnsgeo.EmptyName{{Name: "a.test", HasAddress: true}, {Name: "b.test"}}),
+		"critical | DNS has no address for b.test | "+detail,
+		"warning | DNS answers for a.test come from when_down | "+detail)
 }

@@ -20,8 +20,14 @@ func (n *node) listNodes() admin.NodeList {
 		return list
 	}
 	list.Clustered = true
+	var omitted map[string]string
+	if n.dns != nil {
+		omitted = n.dns.Omitted()
+	}
 	for _, m := range n.cluster.Members() {
-		list.Nodes = append(list.Nodes, describeNode(&m))
+		described := describeNode(&m)
+		described.DNSOmitted = omitted[m.Name]
+		list.Nodes = append(list.Nodes, described)
 	}
 	for _, f := range n.cluster.Facts().All(cluster.KindOut) {
 		list.Out = append(list.Out, admin.NodeChangeRecord{Key: f.Key, By: string(f.Value), Node: f.Node, Time: f.Time})

@@ -80,6 +80,7 @@ func nodeNotes(n *admin.Node) (notes []string) {
 		{n.Status == "alive" && !n.Stream, "not connected"},
 		{n.SkewSeconds > 5 || n.SkewSeconds < -5, fmt.Sprintf("clock is off by %.0f s", n.SkewSeconds)},
 		{len(n.FailedProbes) > 0, "cannot reach its own " + strings.Join(n.FailedProbes, " and ")},
+		{n.DNSOmitted != "" && !n.Out && !n.Gone, "not in DNS answers: " + n.DNSOmitted},
 	} {
 		if x.is {
 			notes = append(notes, x.text)

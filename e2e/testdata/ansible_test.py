@@ -248,9 +248,11 @@ class RunningNode(unittest.TestCase):
         self.assertEqual(outcome(MAINTENANCE, errors, maintenance=["www.test"]), "undone")
 
     def test_closed_address_and_removed_certificate_only_warn(self):
-        for source in ("reachability.go", "lost_certificates.go"):
-            text = (pathlib.Path(__file__).resolve().parents[2] / "node" / source).read_text()
-            kind = text.split('view.Critical, "')[1].split('"')[0]
+        sources = pathlib.Path(__file__).resolve().parents[2] / "node"
+        text = "".join((sources / name).read_text() for name in ("reachability.go", "lost_certificates.go", "dns_warnings.go"))
+        kinds = [rest.split('"')[0] for rest in text.split('view.Critical, "')[1:]]
+        self.assertCountEqual(kinds, node.WARNING_KINDS)
+        for kind in kinds:
             problem = {"level": "critical", "what": kind.replace("NAME", "b"), "kind": kind, "nodes": ["a"]}
 
             def status(new=problem):
