@@ -111,7 +111,7 @@ func (c *Cache) openUnpurged(key string) (*store.Stored, uint64) {
 // openUsable is like openUnpurged, but also deletes objects that must never be used.
 func (c *Cache) openUsable(r *message.Request, key string) (*store.Stored, uint64) {
 	stored, order := c.openUnpurged(key)
-	if stored != nil && obsoleteReason(r, stored) != reason.None {
+	if stored != nil && obsoleteReason(r, key, stored) != reason.None {
 		purged.Discard(stored)
 		stored.Close()
 		stored = nil
@@ -119,15 +119,17 @@ func (c *Cache) openUsable(r *message.Request, key string) (*store.Stored, uint6
 	return stored, order
 }
 
-// obsoleteReason returns why an object must never be used, or None. An earlier release may have stored
+// obsoleteReason returns why the object under key must never be used, or None. An earlier release may have stored
 // one visitor's response. Revalidation would not detect that, because web servers derive ETags from a
 // file's size and time.
-func obsoleteReason(r *message.Request, stored *store.Stored) (why reason.Reason) {
+func obsoleteReason(r *message.Request, key string, stored *store.Stored) (why reason.Reason) {
 	switch p := stored.Value().(*policy.Response); {
 	case cachekey.RulesChanged(r, stored.Meta().Order):
 		return reason.Rekeyed
 	case p.IsResponse() && p.MayBePersonal():
 		return reason.Unverified
+	case p.MayOutliveLink(key):
+		return reason.SignedLink
 	}
 	return reason.None
 }
