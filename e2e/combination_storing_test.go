@@ -29,6 +29,7 @@ var storageFixedConfigSites = []fixedConfigSite{
 	{"fallback", onApplication, func(d dice, s *comboSite) { probeFallbackResponses(d, s, "") }},
 	{"error-page", onApplication, func(d dice, s *comboSite) { probeFallbackResponses(d, s, ", status: 404") }},
 	{"try", onApplication, probeTrySetting},
+	{"s3-server", onApplication, probeS3Server},
 }
 
 const (
@@ -346,4 +347,19 @@ func probeFallbackResponses(d dice, s *comboSite, status string) {
 func probeTrySetting(_ dice, s *comboSite) {
 	s.origin.add(`try: ["{path}", %s]`, startPage.path)
 	s.addPagesThatFailForGuests(http.StatusNotFound)
+}
+
+// probeS3Server sends signed requests and presigned links, which only the origin can check.
+func probeS3Server(_ dice, s *comboSite) {
+	s.host.add(serveStaleSettings)
+	const signature = "AWS4-HMAC-SHA256 Credential=$, SignedHeaders=host;if-none-match;range, Signature=0a"
+	a := memberA.with("Authorization", signature)
+	b := memberB.with("Authorization", signature).with("If-None-Match", `"other"`).with("Range", "bytes=0-")
+	readsSigned := readsAll(readsHeader("Authorization"), readsHeader("If-None-Match"), readsHeader("Range"))
+	public := []string{"Cache-Control", "public, max-age=3600"}
+	s.probe(comboResource{path: "/object", header: public, reads: readsSigned}, a, guestC, b)
+
+	link := personalPage("/presigned", bothValidatorHeaders...)
+	const query = "X-Amz-Expires=60&X-Amz-Signature=0a"
+	s.probe(link, memberA.withQuery(query), memberB.withQuery(query), sessionA.withQuery(query))
 }
