@@ -101,3 +101,34 @@ func TestWrongOrDisabledBucketIsARejection(t *testing.T) {
 	resp, _ := f.fetch("GET", "/a", "If-None-Match", `"1"`)
 	want(t, "a revalidation", resp.StatusCode, 304)
 }
+
+func TestGarageNamesARejectionInTheMessage(t *testing.T) {
+	for _, c := range []struct {
+		status              int
+		code, message, want string
+	}{
+		{403, "AccessDenied", "Forbidden: Invalid signature", "SignatureDoesNotMatch: check s3.secret_file"},
+		{403, "AccessDenied", "Forbidden: No such key: GK01", "InvalidAccessKeyId: check s3.key"},
+		{400, "InvalidRequest", "Bad request: Date is too old", "RequestTimeTooSkewed: check this node's clock"},
+		{403, "AccessDenied", "Access Denied", "status 403"},
+		{403, "AccessDenied", "Access Denied: /<Message>Forbidden: No such key", "status 403"}, // a visitor's path
+		{404, "NoSuchKey", "Forbidden: No such key", "status 404"},
+	} {
+		for _, method := range []string{"GET", "HEAD"} {
+			f, _ := openBucket(t, Retries{}, func(w http.ResponseWriter, _ int64) {
+				w.WriteHeader(c.status)
+				fmt.Fprintf(w, "<Error><Code>%s</Code><Message>%s</Message></Error>", c.code, c.message)
+			})
+			var got string
+			resp, err := f.RoundTrip(f.request(t.Context(), method, "/a", nil))
+			if err == nil {
+				got = fmt.Sprint("status ", resp.StatusCode)
+				resp.Body.Close()
+			}
+			if r := f.Rejection("o"); r != nil {
+				got += r.Reason
+			}
+			want(t, method+" "+c.message, got, c.want)
+		}
+	}
+}
