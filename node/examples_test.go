@@ -82,4 +82,21 @@ func TestPackageMirrorExample(t *testing.T) {
 	s.expect("go.example.com",
 		"GET /example.com/m/@v/list > 200 | Cache-Status: "+minute, "GET /example.com/m/@v/master.info > 200 | Cache-Status: "+minute,
 		"GET /example.com/m/@v/v1.0.0.zip > 200 | Cache-Status: "+month, "GET /example.com/m/@v/v1.0.0.zip > 200"+wantCacheHit)
+	const maven = " | Cache-Control: no-cache, no-store | Pragma: no-cache > 200"
+	const second = " | Cache-Status: *ttl=?; stored"
+	s.expect("maven.example.com",
+		"GET /g/a/1.0/a-1.0.jar"+maven+" | unseen cache-control | Cache-Status: "+month,
+		"GET /g/a/1.0/a-1.0.jar"+maven+wantCacheHit,
+		"GET /g/a/1.0/a-1.0.pom.sha1"+maven+" | Cache-Status: "+month,
+		"GET /g/a/maven-metadata.xml"+maven+second,
+		"GET /g/a/maven-metadata.xml.sha1"+maven+second,
+		"GET /g/a/1.1-SNAPSHOT/a-1.1-SNAPSHOT.jar"+maven+second)
+	s.expect("conda.example.com",
+		"GET /main/noarch/repodata.json > 200 | Cache-Status: "+minute,
+		"GET /main/noarch/repodata.json.zst > 200 | Cache-Status: "+minute,
+		"GET /main/noarch/repodata.json.bz2 > 200 | Cache-Status: "+minute,
+		"GET /main/noarch/a-1.0-0.conda > 200 | Cache-Status: "+month)
+	s.expect("helm.example.com",
+		"GET /index.yaml > 200 | Cache-Status: "+minute,
+		"GET /charts/a-1.0.0.tgz > 200 | Cache-Status: "+month)
 }

@@ -1,4 +1,4 @@
-# A mirror of apt, npm and Go packages. Files that have a version in their path are
+# A mirror of apt, npm, Go, Maven, conda and Helm packages. Files that have a version in their path are
 # kept for a month; the indexes that list them stay current. Set each url to the upstream server.
 server:
   http: [":80"] # https: docs/guides/tls.md
@@ -6,6 +6,9 @@ origins:
   apt: {url: "http://127.0.0.1:9000", host_from: url}
   npm: {url: "http://127.0.0.1:9001", host_from: url}
   go: {url: "http://127.0.0.1:9002", host_from: url}
+  maven: {url: "http://127.0.0.1:9003", host_from: url}
+  conda: {url: "http://127.0.0.1:9004", host_from: url}
+  helm: {url: "http://127.0.0.1:9005", host_from: url}
 hosts:
   - names: [apt.example.com]
     origin: apt
@@ -34,4 +37,32 @@ hosts:
     rules:
       # Not .info: a request for a branch, such as master.info, has no fixed result.
       - when: {path: [/**.mod, /**.zip]}
+        cache: *immutable
+  - names: [maven.example.com]
+    origin: maven
+    methods: [GET]
+    request: {remove: [Cache-Control, Pragma]} # Maven 3.9 sends no-store with every request
+    cache:
+      key: {only: true}
+      freshness: [{lifetime: 1s, force: true}] # maven-metadata.xml must match its checksum files
+      stale_if_error: 24h
+    rules:
+      # The last "*" includes checksums and signatures, such as .jar.sha1.
+      - when:
+          path: [/**.jar*, /**.pom*, /**.module*, /**.aar*, /**.war*]
+          not: {path: [/**-SNAPSHOT/**]}
+        cache: *immutable
+  - names: [conda.example.com]
+    origin: conda
+    methods: [GET]
+    cache: *index # repodata.json, also as .zst and .bz2
+    rules:
+      - when: {path: [/**.conda, /**.tar.bz2]}
+        cache: *immutable
+  - names: [helm.example.com]
+    origin: helm
+    methods: [GET]
+    cache: *index # index.yaml; Helm gets a chart from the mirror only if its URL there is relative
+    rules:
+      - when: {path: [/**.tgz]}
         cache: *immutable
