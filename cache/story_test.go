@@ -7,7 +7,7 @@ package cache
 // blank line, body) and, in route.yaml, the route's rules. Script lines:
 //
 //	origin NAME [PATH]        respond with file NAME, for PATH or all paths; "down" fails the request
-//	METHOD TARGET             send a request (get, head, post, put, delete, options, purge);
+//	METHOD TARGET             send a request (get, head, post, put, delete, options, move, copy, purge);
 //	                          the indented lines below it are its headers
 //	rules FILE                replace the route's rules, as a reload does
 //	authority NAME            send later requests to this authority
@@ -425,7 +425,7 @@ func (b *fixture) runStoryStep(verb, rest string, fields []message.Field, files 
 			return b.purgeStep(verb, strings.Fields(rest))
 		}
 		fallthrough
-	case "get", "head", "post", "put", "delete", "options":
+	case "get", "head", "post", "put", "delete", "options", "move", "copy":
 		r := b.request(strings.ToUpper(verb), arg, fields...)
 		r.HasBody = verb == "post" || verb == "put"
 		b.lastResponse = b.do(context.Background(), r)
