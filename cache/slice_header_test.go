@@ -72,3 +72,20 @@ func TestStoredContentRangeGoesOnlyWithTheWholeBody(t *testing.T) {
 		}
 	})
 }
+
+func TestChecksumOfAPartIsNotSentWithTheWholeFile(t *testing.T) {
+	for size, want := range map[int64]string{100: "of the first response", 2 * sliceBytes: ""} {
+		synctest.Test(t, func(t *testing.T) {
+			b, o := newRangeFixture(t, size, false)
+			b.setOrigin(func(r *http.Request) (*http.Response, error) {
+				resp, err := o.respond(r)
+				resp.Header.Set("Content-Md5", "of the first response")
+				return resp, err
+			})
+			b.getRange("bytes=0-9")
+			if got := b.get("/video", "").sentHeader.Get("Content-Md5"); got != want {
+				t.Errorf("%d bytes: Content-MD5 %q, want %q", size, got, want)
+			}
+		})
+	}
+}

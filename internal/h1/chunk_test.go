@@ -84,6 +84,9 @@ func TestAppendField(t *testing.T) {
 	for _, test := range []struct{ name, value, want string }{
 		{"content-type", "a/b", "Content-Type: a/b\r\n"},
 		{"etag", `"x"`, "Etag: \"x\"\r\n"},
+		{"x-amz-meta-sha-256", "A", "x-amz-meta-sha-256: A\r\n"},
+		{"X-Amz-Meta-Name", "A", "x-amz-meta-name: A\r\n"},
+		{"x-amz-metadata-directive", "COPY", "X-Amz-Metadata-Directive: COPY\r\n"},
 		{"x--y", "", "X--Y: \r\n"},
 		{"a", "b\r\nc: d\x00\x7f", "A: b  c: d  \r\n"},
 		{"a", "tab\tand \xff", "A: tab\tand \xff\r\n"},
