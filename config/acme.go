@@ -32,3 +32,21 @@ func (c *Config) validateACME(report func(path, problem string)) {
 		report("server.tls.acme.challenge", noDNS)
 	}
 }
+
+// warnUnorderedNames warns of the names under hosts that acme.names lacks. With certificate files, it is silent,
+// because they may cover such names.
+func (c *Config) warnUnorderedNames(d *decoder) {
+	tls := &c.Server.TLS
+	if !tls.ACME.Enabled() || tls.ACME.Hosts || len(tls.Certificates) > 0 {
+		return
+	}
+	omitted := tls.ACME.Omits(c.Server.HostNames)
+	if len(omitted) == 0 {
+		return
+	}
+	names := fmt.Sprintf("%q", omitted[0])
+	if len(omitted) > 1 {
+		names += fmt.Sprintf(" and %d more under hosts", len(omitted)-1)
+	}
+	d.warn("server.tls.acme.names", "lacks "+names+", for which HTTPS fails: add each name, or write hosts: true")
+}
