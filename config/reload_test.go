@@ -158,7 +158,7 @@ func TestReloadWithoutFile(t *testing.T) {
 func TestReloadRefusesRestartOnlyKeys(t *testing.T) {
 	tests := []struct{ difference, want string }{
 		{"node: other", "%s:4: node: cannot be changed by a reload: restore the old value, or run edge restart"},
-		{"data: other", "%s:4: data: cannot be changed by a reload: restore the old value, or run edge restart"},
+		{"data: other", "%s:4: data: cannot be changed by a reload: restore the old value, or stop and start the node"},
 		{"admin:\n  public: true\n  listen: :8081", "%s:5: admin.public: cannot be changed by a reload: restore the old value, or run edge restart\n" +
 			"%[1]s:6: admin.listen: cannot be changed by a reload: restore the old value, or run edge restart"},
 	}
@@ -190,6 +190,26 @@ func TestReloadRefusesRestartOnlyKeys(t *testing.T) {
 	}
 	if err := (&Config{}).checkRestartKeys(&Config{Log: Log{Level: "debug"}}); err != nil {
 		t.Errorf("log.level: %v", err)
+	}
+}
+
+func TestReloadDoesNotAdviseTakingAnotherNodesPlace(t *testing.T) {
+	member := func(name, advertise, admin string) *Config {
+		c := &Config{Node: name}
+		c.Cluster.Listen = ":7946"
+		c.Cluster.Advertise = advertise
+		c.Admin.Listen = admin
+		return c
+	}
+	running := member("b", "192.0.2.2", "10.0.0.2:8081")
+	for want, copied := range map[string]*Config{
+		`restore "b"`:         member("a", "192.0.2.1", "10.0.0.1:8081"),
+		`restore "192.0.2.2"`: member("b", "192.0.2.1", "10.0.0.1:8081"),
+	} {
+		got := fmt.Sprint(running.checkRestartKeys(copied))
+		if !strings.Contains(got, want) || strings.Contains(got, "or run edge restart") {
+			t.Errorf("got %q, want %q and no unconditional restart", got, want)
+		}
 	}
 }
 

@@ -3,6 +3,8 @@ package e2e
 import (
 	"fmt"
 	"net/http"
+	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -105,4 +107,21 @@ func TestRestartBesideADeadNodeKeepsTheCache(t *testing.T) {
 	if got := n.phase(t); got != "fenced" {
 		t.Errorf("under a new name the node is %s, want fenced", got)
 	}
+}
+
+// A node that is restarted with a copy of another node's file would go out of service.
+func TestRestartRefusesAnotherNodesName(t *testing.T) {
+	t.Parallel()
+	nodes, files := startRestartablePair(t, countingOrigin(t), "")
+	own := readText(t, files[1])
+	writeFile(t, files[1], strings.Replace(own, "node: n1", "node: n0", 1))
+	out, err := exec.Command(filepath.Join(binDir, "edge"), "restart", "--data", nodes[1].dataDir).CombinedOutput()
+	if err == nil {
+		t.Error("the restart succeeds, want a refusal")
+	}
+	wantAll(t, string(out), `the running node is unchanged: node: "n0" is the name of .*: restore "n1"`)
+	awaitCluster(t, nodes)
+
+	writeFile(t, files[1], strings.Replace(own, "node: n1", "node: unused", 1))
+	nodes[1].restart(t)
 }

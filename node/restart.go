@@ -17,6 +17,7 @@ import (
 
 	"edgecdn/cache"
 	"edgecdn/cache/store"
+	"edgecdn/cluster"
 	"edgecdn/config"
 	"edgecdn/dnsgeo"
 	"edgecdn/internal/handover"
@@ -116,9 +117,9 @@ func (n *node) startSuccessor(ctx context.Context) (*handover.Successor, error) 
 	if err != nil {
 		return nil, cmp.Or(writing, err)
 	}
-	if writing != nil {
+	if err := cmp.Or(writing, n.checkNameIsFree(next.Member)); err != nil {
 		next.Abort()
-		return nil, writing
+		return nil, err
 	}
 	if err := notifyServiceManager("MAINPID=" + strconv.Itoa(next.Process.Pid)); err != nil {
 		next.Abort()
@@ -126,6 +127,21 @@ func (n *node) startSuccessor(ctx context.Context) (*handover.Successor, error) 
 	}
 	r.successor = next
 	return next, nil
+}
+
+// checkNameIsFree refuses the identity of another running member. The new process would go out of service.
+func (n *node) checkNameIsFree(identity string) error {
+	if n.cluster == nil {
+		return nil
+	}
+	own := n.reloader.Current()
+	for _, m := range n.cluster.Members() {
+		running := !m.Self && m.StreamUp && m.Status != cluster.Left
+		if running && identity == memberIdentity(own.Cluster.Label, m.Name) {
+			return fmt.Errorf("node: %q is the name of the running node at %s: restore %q", m.Name, m.Address, own.Node)
+		}
+	}
+	return nil
 }
 
 func (n *node) applyUnlessReplaced(next *config.Config) error {
@@ -176,8 +192,10 @@ func clusterIdentity(cfg *config.Config) string {
 	if !cfg.Cluster.Enabled() {
 		return ""
 	}
-	return cfg.Cluster.Label + "/" + cfg.Node
+	return memberIdentity(cfg.Cluster.Label, cfg.Node)
 }
+
+func memberIdentity(label, name string) string { return label + "/" + name }
 
 // postInvalidation sends an invalidation by an unsafe request to the new process, as one byte for the
 // kind followed by the name.
