@@ -101,3 +101,14 @@ func TestExplainMisdirected(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestReportShowsWhereARedirectLeads(t *testing.T) {
+	recorder := httptest.NewRecorder()
+	recorder.Header().Set("Location", "https://www.example.com/team")
+	recorder.WriteHeader(302)
+	var out strings.Builder
+	(&fetchResult{response: recorder.Result()}).report(&out)
+	if want := "\n   Location: https://www.example.com/team\n"; !strings.Contains(out.String(), want) {
+		t.Errorf("got %q, want %q", out.String(), want)
+	}
+}
