@@ -173,6 +173,7 @@ func TestManual(t *testing.T) {
 	}{
 		{"package", m.installPackage}, {"source", m.installSource}, {"serve", m.testServe}, {"purge", m.testPurge}, {"tokens", m.testTokens}, {"cluster", func(t *testing.T) { m.testCluster(t, lan) }},
 		{"dns", m.testDNS}, {"operating", m.testOperatingGuide}, {"upgrade", m.testUpgrade}, {"sockets", m.testSocketActivation},
+		{"tasks", m.testTasks},
 	} {
 		if !t.Run(part.name, part.run) {
 			t.Log(m.run(t, "/", "journalctl --no-pager -n 30 -u edge -u dns -u home || true"))

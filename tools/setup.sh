@@ -31,6 +31,7 @@ busybox busybox-static tests of the images
 ansible-playbook ansible-core the test of the Ansible playbook
 debootstrap debootstrap tests of the packages
 sshd openssh-server layer 4 tests with ssh
+rsync rsync the test of the routine tasks
 swaks swaks layer 4 tests with mail
 aiosmtpd python3-aiosmtpd layer 4 tests with mail
 mosquitto mosquitto layer 4 tests with MQTT

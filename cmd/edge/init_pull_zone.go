@@ -5,8 +5,11 @@ package main
 import (
 	"errors"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
+
+	"golang.org/x/net/idna"
 
 	"edgecdn/internal/authority"
 	"edgecdn/internal/target"
@@ -43,12 +46,14 @@ func (c *initCmd) adaptToPullZone(s *templateData) error {
 	case len(c.Folder) == 0:
 		return errors.New("--pull-zone needs --folder with a public folder of the site")
 	}
-	scheme, rest, _ := strings.Cut(strings.ToLower(*c.PullZone), "://")
-	site, ok := authority.Parse(strings.TrimSuffix(rest, "/"), scheme)
-	if !ok || (scheme != "http" && scheme != "https") {
-		return fmt.Errorf("--pull-zone %q must be https:// or http:// and the site's name, without a path", *c.PullZone)
+	scheme, site, err := c.parseSite()
+	if err != nil {
+		return fmt.Errorf("--pull-zone %q %w", *c.PullZone, err)
 	}
 	for _, text := range c.Host {
+		if err := checkPunycode(text); err != nil {
+			return fmt.Errorf("--host %q %w", text, err)
+		}
 		name, ok := authority.Parse(text, "")
 		if !ok || name != authority.WithoutPort(name) {
 			return fmt.Errorf("--host %q must be the CDN's name, without a scheme, port or wildcard", text)
@@ -69,6 +74,45 @@ func (c *initCmd) adaptToPullZone(s *templateData) error {
 	s.HealthHost = site
 	s.Folders = quoteList(patterns)
 	return nil
+}
+
+// parseSite returns the scheme and the authority of --pull-zone.
+func (c *initCmd) parseSite() (scheme, site string, err error) {
+	scheme, rest, _ := strings.Cut(*c.PullZone, "://")
+	scheme = strings.ToLower(scheme)
+	name, sitePath, _ := strings.Cut(rest, "/")
+	if err := checkPunycode(name); err != nil {
+		return "", "", err
+	}
+	site, ok := authority.Parse(strings.ToLower(name), scheme)
+	if !ok || (scheme != "http" && scheme != "https") || strings.ContainsAny(sitePath, "?#") {
+		return "", "", errors.New("must be https:// or http:// and the site's name, without a path")
+	}
+	if sitePath != "" {
+		const advice = "must be the site's name without a path: put the path in each folder, as in --folder %s"
+		return "", "", fmt.Errorf(advice, folderBelow(sitePath, c.Folder[0]))
+	}
+	return scheme, site, nil
+}
+
+// folderBelow returns a folder with the site's path in front, unless it begins with that path.
+func folderBelow(sitePath, folder string) string {
+	sitePath = path.Join("/", sitePath)
+	folder = path.Join("/", folder)
+	if strings.HasPrefix(folder+"/", sitePath+"/") {
+		return folder
+	}
+	return path.Join(sitePath, folder)
+}
+
+// checkPunycode returns an error with the right spelling of an international name, which may have a port.
+func checkPunycode(text string) error {
+	name := authority.WithoutPort(text)
+	ascii, err := idna.Lookup.ToASCII(name)
+	if err != nil || ascii == strings.ToLower(name) {
+		return nil
+	}
+	return fmt.Errorf("is not ASCII: write the name in Punycode, as %s", ascii)
 }
 
 // folderPattern returns the path pattern for a folder written as assets, /assets, /assets/ or /assets/*.

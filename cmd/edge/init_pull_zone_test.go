@@ -5,6 +5,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -51,6 +52,42 @@ func TestInitWritesThePullZoneExample(t *testing.T) {
 		_, got, _ := strings.Cut(files[0].text, "\norigins:")
 		if diff := cmp.Diff(want, got); diff != "" {
 			t.Errorf("%s (-example +written):\n%s", line, diff)
+		}
+	}
+}
+
+// The guide's second zone must not fall behind the first.
+func TestGuideAddsThePullZoneThatInitWrites(t *testing.T) {
+	guide, err := os.ReadFile("../../docs/guides/pull-zone.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, got, _ := strings.Cut(string(guide), "```yaml\norigins:")
+	got, _, _ = strings.Cut(got, "```")
+	c := parseInit(t, "edge init --pull-zone https://shop.example.org --host cdn.example.org --folder /static")
+	files, _, err := c.generateFiles()
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, want, _ := strings.Cut(files[0].text, "\norigins:")
+	want = regexp.MustCompile(`\s+# .*`).ReplaceAllString(strings.ReplaceAll(want, "web", "shop"), "")
+	if diff := cmp.Diff(strings.Replace(want, "\n\n", "\n", 1), got); diff != "" {
+		t.Errorf("(-written +guide):\n%s", diff)
+	}
+}
+
+// Other shapes may have wildcard hosts, whose certificates need DNS-01.
+func TestInitOrdersForEachHostOfAPullZone(t *testing.T) {
+	for line, want := range map[string]string{
+		pullZoneExample:                    "acme: {hosts: true,",
+		"edge init --host a.test,*.a.test": `acme: {names: ["a.test"],`,
+	} {
+		files, _, err := parseInit(t, line).generateFiles()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !strings.Contains(files[0].text, want) {
+			t.Errorf("%s: want %q in:\n%s", line, want, files[0].text)
 		}
 	}
 }
@@ -106,6 +143,12 @@ func TestInitRefusesAMalformedPullZone(t *testing.T) {
 		site + host + " --folder /a/%2e%2e":                "a folder's path",
 		site + host + " --folder https://a.test/a":         "a folder's path",
 		site + host + " --folder /${HOME}":                 "a folder's path",
+
+		host + folder + " --pull-zone https://a.test/Blog/":             "--folder /Blog/a\n",
+		host + " --pull-zone https://a.test/blog --folder blog/assets/": "--folder /blog/assets\n",
+		host + folder + " --pull-zone https://a.test/?p=1":              "without a path\n",
+		host + folder + " --pull-zone https://Bücher.example:8443/":     "Punycode, as xn--bcher-kva.example\n",
+		site + folder + " --host cdn.bücher.example":                    "Punycode, as cdn.xn--bcher-kva.example\n",
 	} {
 		c := parseInit(t, "edge init"+args)
 		err := c.run(io.Discard)

@@ -71,6 +71,30 @@ func TestInit(t *testing.T) {
 	}
 }
 
+func TestInitNamesTheNode(t *testing.T) {
+	machine, err := config.ShortHostname()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for flags, want := range map[string]string{
+		"--shape cluster":             "${EDGE_HOSTNAME}",
+		"--shape cluster --site fra":  machine,
+		"--shape cluster --node fra1": "fra1",
+		"--shape single":              machine,
+	} {
+		c := parseInit(t, "edge init "+flags)
+		_, s, err := c.generateFiles()
+		if err != nil {
+			t.Fatalf("%s: %v", flags, err)
+		}
+		steps := c.nextSteps(s)
+		advisesCopy := strings.Contains(steps, "Copy these three files")
+		if s.Node != want || advisesCopy != (want[0] == '$') {
+			t.Errorf("%s: node %q, and %q; want %q, and a copy only of a variable", flags, s.Node, steps, want)
+		}
+	}
+}
+
 func TestInitOverwritesNothing(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "admin.token"), []byte("mine"), 0o600); err != nil {
