@@ -139,6 +139,9 @@ func TestPageForClusteredDNS(t *testing.T) {
 		queryFromSubnet(t, n.https, japaneseNetwork)
 	}
 	p.awaitText("#dns-sites", `nrt\savailable\s\d+\s2\s100 %`)
-	edge(t, "nodes", "out", "nrt", "--data", fra.dataDir)
+	p.openScreen("nodes")
+	p.focusAndPressEnter("[data-action=takeOut][value=nrt-1]")
+	p.awaitText("#node-list", "out of DNS")
+	p.openScreen("dns")
 	p.awaitColour("Japan", "fra")
 }

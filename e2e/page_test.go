@@ -136,6 +136,37 @@ func TestPage(t *testing.T) {
 	}
 }
 
+// An outage reads as one sentence. On a phone, each title leads to the details.
+func TestPageInAnOutage(t *testing.T) {
+	full(t)
+	requireProgram(t, "chromium")
+	v := startViewCluster(t, "x")
+	p := openPage(t, startChromium(t, 10*waitTimeout), v)
+	defer p.reportErrors()
+	p.signIn(v.operatorToken)
+	v.get(t, 0, "/a/page")
+	awaitDuringOutage := func(selector, pattern string) {
+		t.Helper()
+		eventually(t, selector+" shows "+pattern, func() bool {
+			v.get(t, 0, "/dead")
+			return p.eval(fmt.Sprintf("new RegExp(%q).test(text(%q))", pattern, selector)) == "true"
+		})
+	}
+	awaitDuringOutage("#problems", `Origin dead is down: 127\S+ refuses connections\n`)
+	awaitDuringOutage("#problems", `most responses are 5xx: \d+ of \d+ in the last [^;]+\. Show the requests`)
+	p.await("contrast() >= 4.5")
+
+	p.must(nil, chromedp.Do(p.ctx, chromedp.EmulateViewport(390, 900)))
+	p.await("!visible('#problems .more').length")
+	p.focusAndPressEnter("#problems [href^='#origins']")
+	awaitDuringOutage("#origin-list", `connection_refused: dial tcp`)
+	p.awaitText("#problems", "refuses connections")
+	p.await("visible('html, .scroll').every((e) => e.scrollWidth <= e.clientWidth)")
+	p.focusAndPressEnter("#problems [href^='#requests']")
+	p.awaitText("#tail", "/dead")
+	p.await("$('#filter [name=host]').value === 'www.example.com' && !text('#tail').includes('/a/page')")
+}
+
 // The test sends five minutes of traffic, opens the page, and then replays an hour of events.
 func TestSoakPage(t *testing.T) {
 	testlevel.RequireRelease(t)
@@ -208,6 +239,7 @@ func (p *pageTab) testEndpointDown() {
 	p.openScreen("now")
 	p.secondEndpoint.Close()
 	p.t.Log("shown after", p.awaitText("#problems li:first-child", address+" is down"))
+	p.awaitText("#problems li:first-child", ` is down: it refuses connections; 1 of 2 endpoints left \(on `)
 	p.await("document.title.includes('" + address + " is down')")
 	p.awaitOutput(p.t, "^DEGRADED +origin web: "+address+" is down", "status")
 	p.secondEndpoint = p.listen(p.parentT, address)
@@ -276,7 +308,7 @@ func (p *pageTab) testKeyboardNavigation() {
 	p.focusAndPressEnter("#explanation [href^='#requests']")
 	p.await("visible('#tail button').length === 1")
 	p.focusAndPressEnter("#tail button")
-	p.awaitText("#tail .facts", `Try \d\s+127\S+ 200`)
+	p.awaitText("#tail .facts", `Attempt \d\s+127\S+ 200`)
 }
 
 // checkHeap replays the given seconds of events on the two screens that change most, and checks that
@@ -308,7 +340,8 @@ func (p *pageTab) checkHeap(seconds int) {
 func (p *pageTab) testNodeControls() {
 	p.openScreen("nodes")
 	p.awaitText("#node-list", `hosts (\w{8}), loaded[^]*hosts \1, loaded[^]*hosts \1, loaded`)
-	p.focusAndPressEnter("[data-action=takeOut][value=b]")
+	p.await("!$('[data-action=takeOut]')") // no node is a name server
+	p.runEdge(p.t, 0, "nodes", "out", "b")
 	p.focusAndPressEnter("[data-action=drain]")
 	p.awaitText("#node-list", `draining[^]*out of DNS`)
 	p.focusAndPressEnter("[data-action=putIn]")
@@ -326,6 +359,7 @@ func (p *pageTab) testServerErrors() {
 }
 
 func (p *pageTab) testWithoutDNS() {
+	p.await("!visible('#dns-tab').length")
 	p.openScreen("dns")
 	p.awaitText("#notice", "does not serve DNS")
 	p.await("!visible('#locate, #world').length")

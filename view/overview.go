@@ -86,6 +86,8 @@ type State struct {
 	Disk         Tier          `json:"disk"`
 	Certificates []Certificate `json:"certificates,omitempty"`
 	Queues       []Queue       `json:"queues,omitempty"`
+	// WithoutDNS is set if the node is no name server. Earlier releases do not tell.
+	WithoutDNS bool `json:"without_dns,omitempty"`
 }
 
 // Queue is one rank of an origin's queue. Without tickets it is the whole queue, and lacks Rank and Granted.

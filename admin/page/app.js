@@ -62,6 +62,7 @@ const sum = (list) => list.reduce((a, b) => a + b, 0);
 const whole = new Intl.NumberFormat("en", { maximumFractionDigits: 0 }).format;
 const compact = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 }).format;
 const short = (n) => n >= 99.95 || n === 0 ? whole(n) : n.toFixed(n >= 9.995 ? 1 : 2);
+const rate = (n) => n >= 99.95 ? whole(n) : String(Number(short(n))); // outside columns, zeros at the end align nothing
 const count = (n, what) => `${whole(n)} ${what}${n === 1 ? "" : "s"}`;
 const percent = (f) => (f > .9995 || f === 0 ? Math.round(f * 100) : (f * 100).toFixed(1)) + " %";
 const millis = (ms) => !ms ? "–" : ms < 1 ? whole(ms * 1000) + " µs" : ms < 1000 ? short(ms) + " ms" : short(ms / 1000) + " s";
@@ -185,7 +186,7 @@ function drawTraffic(o) {
   });
   if (cursor >= 0) chart.append(upright("cursor", x(cursor)));
   const note = cursor < 0 ? `${whole(o.requests)} in 5 minutes` : "at " + clock(timeAt(cursor));
-  show("traffic", caption(cursor, "Requests per second", note, rows.map(([kind, row]) => [kind, short(row.at(cursor))])), chart);
+  show("traffic", caption(cursor, "Requests per second", note, rows.map(([kind, row]) => [kind, rate(row.at(cursor))])), chart);
 }
 
 function drawTimes(o) {
@@ -262,18 +263,47 @@ function drawMap(o) {
   for (const s of list) {
     const [x, y] = project(s.lat, s.lon), r = 4 + 10 * Math.sqrt(s.rate / most);
     chart.append(make("circle", { class: s.missing ? "site warn" : "site", cx: x, cy: y, r }));
-    annotate(x, y, r, s.name, short(s.rate) + "/s");
+    annotate(x, y, r, s.name, rate(s.rate) + "/s");
   }
   show("map", make("figcaption", {}, "PoPs", make("small", {}, "requests per second")), chart);
 }
 
 // ---- Now
 
+// What an endpoint does, by a pattern of its error. The first match counts.
+const endpointFaults = [
+  [/connection[ _]refused/, "refuses connections"],
+  [/dns_error|dns_timeout|no DNS answer|: lookup /, "cannot be found in DNS"],
+  [/unroutable|no route to host|network is unreachable/, "cannot be reached"],
+  [/tls_certificate_error|x509:/, "has a certificate that is not accepted"],
+  [/tls_alert_received|tls_protocol_error|: tls: /, "fails the TLS handshake"],
+  [/_timeout|i\/o timeout|no response within/, "does not respond in time"],
+  [/connection_terminated|connection reset|EOF$/, "closes connections without a response"],
+  [/: status (\d+)$/, "responds with $1"],
+];
+
+// plainDetail is a problem's detail without the terminal's advice, and with an endpoint's error in a few words.
+// The Origins screen has the whole error. An unknown error stays as it is.
+function plainDetail({ what, detail = "" }) {
+  const [, address, error, left] = detail.match(/^(?:(\S+): )?((?:the last \d+ requests failed|health check fails|circuit breaker is \S+): .*?)(; \d+ of \d+ endpoints left)?$/s) ?? [];
+  const [pattern, words] = (what.endsWith(" is down") && error && endpointFaults.find(([pattern]) => pattern.test(error))) || [];
+  if (!pattern) return detail.replace("; see edge logs --status 5xx", "");
+  return `${address ?? "it"} ${words.replace("$1", error.match(pattern)[1])}${left ?? ""}`;
+}
+
+// problemSentence links to the screen that tells more. A phone shows the detail only on that screen.
+function problemSentence(p) {
+  const host = may("requests") && p.what.match(/^host (.+): \w+ responses are 5xx$/)?.[1];
+  const [screen, params] = host ? ["requests", { host, status: "5xx" }] : [p.area, {}], detail = plainDetail(p);
+  return make("p", {}, link(screen, params, capital(p.what)), span(screen === current ? "more" : "more wide",
+    detail && ": " + detail, p.where && ` (${p.where})`, host && [". ", link(screen, params, "Show the requests")]));
+}
+
 function drawProblems({ problems }) {
   const shapes = { critical: "M1 1H11V11H1Z", degraded: "M6 1a5 5 0 1 0 .01 0Z", warning: "M6 1 11.5 11H.5Z" };
   const items = problems.map((p) => make("li", { class: p.level },
     make("svg", { viewBox: "0 0 12 12", class: p.level === "warning" ? "warn" : "bad", role: "img", "aria-label": p.level }, make("path", { d: shapes[p.level], fill: "currentColor" })),
-    link(p.area, {}, capital(p.what)), span("more", some(" ", p.detail, p.where && `(${p.where})`)), span("quiet", p.since && "for " + seconds(age(p.since)))));
+    problemSentence(p), span("quiet", p.since && "for " + seconds(age(p.since)))));
   show("problems", items.length ? make("ul", {}, items) : current === "now" && make("p", { class: "card quiet" }, "No problems."));
 }
 
@@ -281,9 +311,9 @@ function drawNow(o) {
   const figure = (name, value, unit, c) => make("div", {}, make("dt", {}, name), make("dd", { class: c }, value, " ", make("small", {}, unit)));
   const share = (ratio) => o.requests ? percent(ratio) : "–";
   show("figures",
-    figure("Requests", short(o.requests_per_second), "per second"),
+    figure("Requests", rate(o.requests_per_second), "per second"),
     figure("Hit ratio", share(fromCache(o)), "of requests"),
-    figure("Hit ratio", share(o.byte_hit_ratio), "of bytes"),
+    figure("Byte hit ratio", share(o.byte_hit_ratio)),
     figure("Server errors", whole(o.errors_last_minute), "per minute", o.errors_last_minute > .01 * 60 * o.requests_per_second ? "bad" : undefined),
     figure("Hit latency", millis(o.hit_latency.p99_ms), "p99"),
     figure("Miss latency", millis(o.fetch_latency.p99_ms), "p99"),
@@ -298,7 +328,7 @@ function drawNow(o) {
   showList("missed", may("requests") ? fetchList(o) : [heading("Most fetched from origins"), quiet(capital(me.missing.requests) + ".")]);
   showList("hosts", titled("Hosts", "", ["Host|url", "Requests/s", "Hit ratio", "4xx/s|wide", "5xx/s|wide", "Sent/s|wide"],
     o.hosts.map((h) => [link("requests", { host: h.name }, h.name), short(h.requests_per_second), ...h.requests_per_second
-      ? [percent(fromCache(h)), ...[h.client_errors_per_second, h.errors_per_second].map((rate) => rate ? short(rate) : "–"), bytes(h.bytes_per_second)] : []])));
+      ? [percent(fromCache(h)), ...[h.client_errors_per_second, h.errors_per_second].map((n) => n ? short(n) : "–"), bytes(h.bytes_per_second)] : []])));
   show("origin-summary", o.endpoints.length > 0 && titled("Origins", "", ["Origin", "Endpoint|url", "State|l", "Requests|wide", "Failed|wide", "Latency"],
     o.endpoints.map((e, i) => [e.origin === o.endpoints[i - 1]?.origin ? "" : link("origins", {}, e.origin), e.address, endpointState(e), ...endpointFigures(e)])));
 }
@@ -354,13 +384,14 @@ async function enterHistory({ range = "24h", host, since, until }) {
 function drawPastPlots() {
   if (!past?.series) return Object.keys(pastPlots).forEach((id) => show(id));
   const { points, step_seconds: step } = past.series, errors = (p) => Math.min(p.status_5xx, p.requests - p.hits);
-  drawPastPlot("past-requests", "Requests per second", 1, short, [["hit", "from cache", (p) => p.hits], ["fetched", "other", (p) => p.requests - p.hits - errors(p)], ["failed", "errors", errors]]);
+  drawPastPlot("past-requests", "Requests per second", 1, [whole, rate], [["hit", "from cache", (p) => p.hits], ["fetched", "other", (p) => p.requests - p.hits - errors(p)], ["failed", "errors", errors]]);
   const mega = points.some((p) => p.bytes / step >= 2 ** 20);
-  drawPastPlot("past-bytes", `${mega ? "MiB" : "KiB"} per second`, mega ? 2 ** 20 : 1024, bytes, [["hit", "sent", (p) => p.bytes]]);
+  drawPastPlot("past-bytes", `${mega ? "MiB" : "KiB"} per second`, mega ? 2 ** 20 : 1024, [bytes, bytes], [["hit", "sent", (p) => p.bytes]]);
 }
 
 // drawPastPlot stacks layers, which are a class, a name and a function of a point.
-function drawPastPlot(id, title, unit, format, layers) {
+// Its legend has their totals, or their rates at the cursor.
+function drawPastPlot(id, title, unit, [formatTotal, formatRate], layers) {
   const { series: { points, step_seconds: step }, cursor, anchor, params } = past, n = points.length, width = at(id).clientWidth;
   const { chart, y } = frame(width, Math.max(.04, ...points.map((p) => p[pastPlots[id]] / step / unit)));
   const x = (i) => +(plotLeft + (i / n) * (width - plotLeft)).toFixed(1), outline = (list) => list.flatMap((v, i) => [`${x(i)} ${y(v)}`, `${x(i + 1)} ${y(v)}`]);
@@ -380,10 +411,10 @@ function drawPastPlot(id, title, unit, format, layers) {
     if (tick >= pastTime(0) && left < width - 20) chart.append(label(left, plotHeight - 4, "middle", tick.getHours() ? minute(tick) : date(tick)));
   }
   if (cursor >= 0) chart.append(upright("cursor", x(cursor + .5)));
-  const shown = cursor < 0 ? points : [points[cursor]];
-  show(id, make("figcaption", { "aria-live": cursor < 0 ? undefined : "polite" }, title, make("small", {}, cursor < 0 ? "on average" :
+  const figure = (value) => cursor < 0 ? formatTotal(sum(points.map(value))) : formatRate(value(points[cursor]) / step);
+  show(id, make("figcaption", { "aria-live": cursor < 0 ? undefined : "polite" }, title, make("small", {}, cursor < 0 ? "totals of the range" :
     some(", ", period(pastTime(cursor), pastTime(cursor + 1)), cursor === n - 1 && "unfinished")),
-    span("keys", layers.map(([c, name, value]) => key(c, name + " ", make("b", {}, format(sum(shown.map(value)) / shown.length / step)))))), chart);
+    span("keys", layers.map(([c, name, value]) => key(c, name + " ", make("b", {}, figure(value)))))), chart);
 }
 
 for (const [id, quantity] of Object.entries(pastPlots)) {
@@ -417,7 +448,7 @@ for (const [id, quantity] of Object.entries(pastPlots)) {
 function drawPast(r, lists) {
   const { params } = past, section = (c, ...args) => make("section", { class: c }, titled(...args)), hostsMax = 50, rowsMax = 20;
   const figure = (name, value) => make("div", {}, make("dt", {}, name), make("dd", {}, value)), hitRatio = (c) => c.requests ? percent(c.hits / c.requests) : "–";
-  const about = (p) => span("quiet", some(" ", p.detail, `(on ${p.nodes.join(", ")})`));
+  const about = (p) => make("span", { class: "quiet", title: p.detail }, some(" ", plainDetail(p), `(on ${p.nodes.join(", ")})`));
   const leading = (title, columns, rows) => section("w6", title, rows.length > rowsMax && `${rowsMax} of ${whole(rows.length)}; edge status --since lists all`, columns, rows.slice(0, rowsMax), "None in this period.");
   const events = (r.events ?? []).toReversed().map((e) => [[capital(e.what), " ", about(e)], `${date(e.time)} ${minute(e.time)}`]);
   // The names of levels sort by severity.
@@ -432,12 +463,13 @@ function drawPast(r, lists) {
     make("dl", { class: "figures" }, figure("Requests", whole(r.requests)), figure("Hit ratio", hitRatio(r)), figure("Client errors", whole(r.status_4xx)), figure("Server errors", whole(r.status_5xx)),
       figure("Sent", bytes(r.bytes)), r.peer_bytes > 0 && figure("Sent to peers", bytes(r.peer_bytes))),
     r.nodes.filter((n) => n.missing || n.unreadable_records).map((n) => make("p", { class: "warn" }, `Node ${n.name} is ${n.missing ? "not included: " + n.missing : "incomplete: " + count(n.unreadable_records, "unreadable record")}.`))),
-    r.problems && make("div", { class: "grid" }, leading("Problems", ["Problem|wrap grow", "Level|wide l", "When|wide l", "Lasted"], problems), leading("Events", ["Event|wrap grow", "When"], events)),
-    !lists ? quiet(`No top lists, because ${me.missing.requests}.`) : age(r.since) > 7.1 * 86400 && quiet("Top lists cover only the last seven to eight days. Earlier days have one total each."),
-    make("div", { class: "grid" }, lists && pastLists.map(list),
+    make("div", { class: "grid" },
       section("w7", "Hosts", r.hosts.length > hostsMax && `${hostsMax} of ${whole(r.hosts.length)}; edge usage lists all`, ["Host|url", "Requests", "Hit ratio|wide", "4xx|wide", "5xx|wide", "Sent"],
         r.hosts.slice(0, hostsMax).map((h) => [h.name ? link("history", { ...params, host: h.name }, h.name) : "(unknown hosts)", whole(h.requests), hitRatio(h), whole(h.status_4xx), whole(h.status_5xx), bytes(h.bytes)]), "None."),
-      section("w5", "Nodes", "", ["Node|url", "Requests", "Sent", "To peers"], r.nodes.map((n) => [n.name, ...n.missing ? [] : [whole(n.requests), bytes(n.bytes), n.peer_bytes ? bytes(n.peer_bytes) : "–"]]))));
+      section("w5", "Nodes", "", ["Node|url", "Requests", "Sent", "To peers"], r.nodes.map((n) => [n.name, ...n.missing ? [] : [whole(n.requests), bytes(n.bytes), n.peer_bytes ? bytes(n.peer_bytes) : "–"]]))),
+    r.problems && make("div", { class: "grid" }, leading("Problems", ["Problem|wrap grow", "Level|wide l", "When|wide l", "Lasted"], problems), leading("Events", ["Event|wrap grow", "When"], events)),
+    !lists ? quiet(`No top lists, because ${me.missing.requests}.`) : age(r.since) > 7.1 * 86400 && quiet("Top lists cover only the last seven to eight days. Earlier days have one total each."),
+    lists && make("div", { class: "grid" }, pastLists.map(list)));
 }
 
 // ---- Requests
@@ -500,7 +532,7 @@ const requestFacts = (r) => facts([
   ["Client", [some(", ", r.client, r.user_agent), " ", blockLink(r.client)]], ["Referrer", r.referer],
   ["Response", some(", ", r.status, `${bytes(r.bytes)} in ${millis(r.ms)} from ${r.node}`, r.aborted && "aborted")], ["Cache", some(": ", outcome(r), r.why)],
   ["Fetch", r.origin && `origin ${r.origin}, ${millis(r.fetch_ms)}`], ["Shared with", r.shared_with && link("requests", { id: r.shared_with }, r.shared_with)],
-  ...(r.try_list ?? []).map((t, i, list) => [`Try ${i === list.length - 1 ? r.tries : i + 1}`, `${t.endpoint}: ${t.error ?? t.status} after ${millis(t.ms)}`])]);
+  ...(r.try_list ?? []).map((t, i, list) => [`Attempt ${i === list.length - 1 ? r.tries : i + 1}`, `${t.endpoint}: ${t.error ?? t.status} after ${millis(t.ms)}`])]);
 
 // ---- URL
 
@@ -640,8 +672,9 @@ function drawOrigins(o) {
     [make("b", {}, e.address), endpointState(e), "", "", "", ...figures(e)],
     ...o.nodes.flatMap((n) => (n.endpoints ?? []).filter((own) => own.origin === e.origin && own.address === e.address).map((own) => [span("quiet indent", "from " + n.name), ...detail(own)]))];
   const columns = ["Endpoint|name", "State|l wrap grow", "Health|wide l amount", "Breaker|wide l amount", "Share|wider amount", "Active|wider amount", "Requests|wide amount", "Failed|amount", "Latency|amount"];
+  const errors = (list) => list.filter((e) => e.error).map((e) => make("p", { class: "quiet narrower" }, `${e.address}: ${e.error}`));
   const origins = [...Map.groupBy(o.endpoints, (e) => e.origin)].flatMap(([name, list]) =>
-    [make("section", {}, titled(name, `${list.filter((e) => !e.down).length} of ${count(list.length, "endpoint")} up`, columns, list.flatMap(rows))), queueTable(o, name)]);
+    [make("section", {}, titled(name, `${list.filter((e) => !e.down).length} of ${count(list.length, "endpoint")} up`, columns, list.flatMap(rows)), errors(list)), queueTable(o, name)]);
   show("origin-list", origins.length ? origins : quiet("No origin has endpoints."));
 }
 
@@ -662,11 +695,13 @@ function certificateTable({ certificates: list, total, unavailable = {} }) {
     Object.entries(unavailable).map(([node, why]) => quiet(`Node ${node} is not included: ${why}.`))];
 }
 
+const hasDNS = (o) => o.nodes.some((n) => n.state && !n.state.without_dns);
+
 function drawNodes(o) {
   const section = (...args) => make("section", {}, titled(...args)), known = o.nodes.filter((n) => n.state);
   const controls = (n) => span("actions",
     n.self && (n.state.phase === "draining" ? button("Undrain", "undrain", n.name) : button("Drain", "drain", n.name)),
-    o.nodes.length > 1 && (n.out ? button("Add to DNS", "putIn", n.name) : button("Remove from DNS", "takeOut", n.name)));
+    o.nodes.length > 1 && (n.out ? button("Add to DNS", "putIn", n.name) : hasDNS(o) && button("Remove from DNS", "takeOut", n.name)));
   const tier = (title, name) => make("section", { class: "w6" }, titled(title, "", ["Node", "Full", "Used", "Capacity|wide", "Objects", "Evicted|wide"],
     known.map(({ name: node, state: { [name]: t } }) => [node, gauge(t), bytes(t.bytes), bytes(t.bytes_max), whole(t.objects), whole(t.evictions)])));
   show("node-list",
@@ -675,7 +710,7 @@ function drawNodes(o) {
         n.state && some(", ", n.hosts_hash ? "hosts " + n.hosts_hash : o.nodes.length === 1 && n.state.config_hash.slice(0, 8), "loaded " + ago(n.state.config_loaded)), n.state?.connections, n.state && seconds(age(n.state.started)), controls(n)])),
     make("div", { class: "grid" }, tier("Memory", "memory"), tier("Disk", "disk")),
     certificates && make("section", {}, certificateTable(certificates)),
-    !may("drain") && quiet(`Nodes cannot be drained or removed from DNS here, because ${me.missing.drain}.`));
+    !may("drain") && quiet(`Nodes cannot be drained ${hasDNS(o) ? "or removed from DNS " : ""}here, because ${me.missing.drain}.`));
 }
 
 // ---- DNS
@@ -793,6 +828,7 @@ function go(screen, params) {
 
 function draw() {
   if (!overview) return;
+  at("dns-tab").hidden = !hasDNS(overview);
   drawProblems(overview);
   drawInForce(overview);
   screens[current]?.draw?.(overview);
@@ -814,7 +850,8 @@ async function signIn(token) {
   try { me = await api("me"); } catch (error) { return signOut(error.message); }
   at("login").reset();
   [at("login").hidden, at("header").hidden] = [true, false];
-  for (const e of all("nav a:not([href='#dns']), #search")) e.hidden = me.dns_only;
+  for (const e of all("nav a, #search")) e.hidden = me.dns_only;
+  at("dns-tab").hidden = !me.dns_only; // until the overview shows a name server
   enter();
 }
 
