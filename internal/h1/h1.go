@@ -1,6 +1,7 @@
 // Package h1 parses HTTP/1.1 requests and responses (RFC 9112): start lines, headers, framing
-// and chunks. It does no I/O and allocates only for errors. Results point into the input, and
-// header names are lower-cased in place.
+// and chunks. The parser does no I/O and allocates only for errors. Results point into the input, and
+// header names are lower-cased in place. The package also has the socket calls that the server and
+// the origin client share.
 //
 // It is strict: input that two recipients could interpret differently is a Fault, so nothing
 // ambiguous is forwarded or cached. docs/reference/http.md lists the cases.

@@ -28,17 +28,22 @@ type FairReader struct{ readsSinceWait uint8 }
 // ordinaryReadInterval is how often a read goes through the scheduler while data keeps arriving.
 const ordinaryReadInterval = 8
 
-// Read is like ReadNonblocking.
-func (r *FairReader) Read(fd int, b []byte) (n int, err error) {
-	if r.readsSinceWait++; r.readsSinceWait%ordinaryReadInterval == 0 {
-		n, err = unix.Read(fd, b)
-	} else {
-		n, err = ReadNonblocking(fd, b)
-	}
+// Read is like ReadNonblocking. After EAGAIN, the caller must wait for the socket.
+func (r *FairReader) Read(fd int, b []byte) (int, error) {
+	n, err := r.poll(fd, b)
 	if err == unix.EAGAIN {
 		r.readsSinceWait = 0
 	}
 	return n, err
+}
+
+// poll is like Read, for a caller that stays busy after EAGAIN.
+func (r *FairReader) poll(fd int, b []byte) (int, error) {
+	r.readsSinceWait++
+	if r.readsSinceWait%ordinaryReadInterval == 0 {
+		return unix.Read(fd, b)
+	}
+	return ReadNonblocking(fd, b)
 }
 
 // SendNonblocking writes to a non-blocking socket.

@@ -1,6 +1,7 @@
 package h1
 
 import (
+	"net"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -36,6 +37,33 @@ func TestFairReaderUsesTheSchedulerOnlyWhileDataKeepsArriving(t *testing.T) {
 		}
 		if ordinary != want {
 			t.Errorf("with a wait every %d reads: %d ordinary reads, want %d", waitEvery, ordinary, want)
+		}
+	}
+}
+
+// A reader that finds nothing and stays busy has not waited, so it must still go through the scheduler.
+func TestRawReaderWithoutWaiting(t *testing.T) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	tcp, err := net.Dial("tcp", listener.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer tcp.Close()
+	pipe, _ := net.Pipe()
+	const reads = 3
+	for c, want := range map[net.Conn]uint8{tcp: reads, pipe: 0} {
+		r := RawReader{NoWait: true}
+		for range reads {
+			if n, err := r.Read(c, make([]byte, 1)); n != 0 || err != ErrWouldWait {
+				t.Errorf("%T: got %d bytes and %v, want ErrWouldWait", c, n, err)
+			}
+		}
+		if r.reader.readsSinceWait != want {
+			t.Errorf("%T: counted %d reads, want %d", c, r.reader.readsSinceWait, want)
 		}
 	}
 }
