@@ -280,7 +280,7 @@ func TestPipeliningDuringHandler(t *testing.T) {
 			}
 			c.send(next.String())
 			select {
-			case <-time.After(3 * disconnectWatchDelay): // until the watch has begun
+			case <-time.After(3 * e.watchDelay): // until the watch has begun
 			case <-entered:
 			}
 			release <- struct{}{}

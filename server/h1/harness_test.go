@@ -73,6 +73,9 @@ func start(t testing.TB, o setup) *testServer {
 		e.tls, e.roots = &tls.Config{Certificates: []tls.Certificate{certificate}}, roots
 	}
 	e.Engine = New(listener, new(Stats))
+	if !o.inMemory {
+		e.watchDelay = 10 * time.Millisecond // in real time
+	}
 	if e.ln != nil {
 		e.goroutines.Go(e.accept)
 	}
