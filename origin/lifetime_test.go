@@ -111,6 +111,24 @@ func TestConnectionIsNotReusedAfterItsAddressLeftDNS(t *testing.T) {
 	})
 }
 
+func TestIdleHTTP2ConnectionClosesAfterItsAddressLeftDNS(t *testing.T) {
+	_, cfg := scriptedOrigin(t, "h2")
+	address := "localhost" + cfg.URL[strings.LastIndexByte(cfg.URL, ':'):]
+	cfg.Pool.Endpoints = []pool.Endpoint{{Address: address}}
+	f := newFixture(t, cfg)
+	first := f.echo("/_origin/echo").Remote
+	watch := f.upstreamOf("o").endpoints.get(address).dialer.dns
+	watch.mu.Lock()
+	for c := range watch.conns {
+		c.dnsMisses.Store(dnsMissesMax)
+	}
+	watch.mu.Unlock()
+	eventually(t, "the old connection is closed", func() bool {
+		want(t, "old connection is used after the move", f.echo("/_origin/echo").Remote == first, false)
+		return f.stats().ConnectionsOpen.Load() == 1
+	})
+}
+
 type loopbackConn struct{ net.Conn }
 
 func (loopbackConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)} }
