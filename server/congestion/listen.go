@@ -63,6 +63,10 @@ func (s *Selector) listen(t *quic.Transport, tlsConfig *tls.Config, config *quic
 	if err := h.resizeAcceptQueue(listener, acceptQueueSize); err != nil {
 		s.Log.Warn("HTTP/3 may refuse part of a burst of connections: this build has an unsupported version of quic-go", "error", err)
 	}
+	if err := h.checkProbeRTT(); err != nil {
+		s.Log.Warn("HTTP/3 sends small packets for longer: this build has an unsupported version of quic-go",
+			"error", err)
+	}
 	interceptErr = h.intercept(listener, s.choose)
 	return listener, nil
 }
