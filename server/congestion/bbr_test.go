@@ -98,7 +98,32 @@ func TestIdleConnectionKeepsNoBuffer(t *testing.T) {
 	for number := range int64(1000) {
 		s.sent(time.Hour, number)
 	}
-	if s.acked(time.Hour+ms, 999, InitialPacketSize); s.outstanding != nil {
+	if s.acked(time.Hour+ms, 999, InitialPacketSize); s.outstanding != nil || s.buffer != nil {
 		t.Error("the record of packets in flight is kept")
+	}
+}
+
+func TestSamplerReusesItsBuffer(t *testing.T) {
+	var s sampler
+	var number int64
+	for _, inFlight := range []int64{100, maxOutstanding - 1, 3} {
+		transfer := func() {
+			for range 2 * maxBufferPackets {
+				s.sent(time.Hour, number)
+				s.acked(time.Hour, number-inFlight, InitialPacketSize)
+				number++
+			}
+		}
+		if allocations := testing.AllocsPerRun(1, transfer); allocations != 0 {
+			t.Errorf("%d in flight: %v allocations, want none", inFlight, allocations)
+		}
+		if limit := min(8*inFlight, maxBufferPackets); int64(len(s.buffer)) > limit {
+			t.Errorf("%d in flight: space for %d, want at most %d", inFlight, len(s.buffer), limit)
+		}
+		for i, p := range s.outstanding {
+			if want := number - inFlight + int64(i); p.number != want {
+				t.Fatalf("%d in flight: entry %d is packet %d, want %d", inFlight, i, p.number, want)
+			}
+		}
 	}
 }

@@ -10,6 +10,9 @@ import "time"
 // keep a connection sending by acknowledging only packets that are not in the list.
 const maxOutstanding = 2 * maxWindowPackets
 
+// These limit the size of the array that holds the list.
+const minBufferPackets, maxBufferPackets = 4, maxOutstanding + maxOutstanding/4
+
 // deliveryState is a snapshot of how much has been delivered, and when.
 type deliveryState struct {
 	delivered int64
@@ -41,6 +44,7 @@ type sample struct {
 type sampler struct {
 	deliveryState
 	outstanding     []sentPacket // the packets after the newest acknowledged one, in order
+	buffer          []sentPacket // the whole array that outstanding lies in
 	newestAcked     sentPacket   // the newest packet that the current ACK frame acknowledged
 	hasNewest       bool
 	unsampledBytes  int64 // bytes acknowledged since the last sample
@@ -57,7 +61,22 @@ func (s *sampler) sent(now time.Duration, number int64) {
 	if len(s.outstanding) == maxOutstanding {
 		s.outstanding = s.outstanding[1:]
 	}
+	if len(s.outstanding) == cap(s.outstanding) {
+		s.makeSpace()
+	}
 	s.outstanding = append(s.outstanding, sentPacket{number, now, s.deliveryState, s.delivered < s.appLimitedUntil})
+}
+
+// makeSpace moves outstanding, which has reached the end of its buffer, to the front. It first replaces a
+// buffer that is nearly full or far too large.
+func (s *sampler) makeSpace() {
+	n := len(s.outstanding)
+	wanted := min(max(2*n, minBufferPackets), maxBufferPackets)
+	if len(s.buffer) <= n+n/8 || len(s.buffer) > 4*wanted {
+		s.buffer = make([]sentPacket, wanted)
+	}
+	copy(s.buffer, s.outstanding)
+	s.outstanding = s.buffer[:n]
 }
 
 // markAppLimited marks new packets as application-limited until those now in flight have been
@@ -73,7 +92,7 @@ func (s *sampler) acked(now time.Duration, number, size int64) {
 		s.outstanding = s.outstanding[1:]
 	}
 	if s.idle() {
-		s.outstanding = nil // an idle connection keeps no buffer
+		s.outstanding, s.buffer = nil, nil // an idle connection keeps no buffer
 	}
 }
 
