@@ -12,6 +12,7 @@ import (
 	"edgecdn/cache/cachekey"
 	"edgecdn/cache/policy"
 	"edgecdn/message"
+	"edgecdn/route"
 )
 
 // peerBypassTime is how long fetches bypass other nodes after an invalidation.
@@ -74,7 +75,7 @@ func (c *Cache) invalidatePeers(r *message.Request, targets []*message.Request, 
 	}
 	for _, target := range targets {
 		rt := target.Route
-		unshared := (rt.Bypass && !rt.BypassIsTemporary) || (rt.NoShare && !retired)
+		unshared := isAlwaysBypassed(rt) || (rt.NoShare && !retired)
 		if !cachekey.IsKeyable(target) || (unshared && !rt.HasConditions()) {
 			continue // no request for this URL goes to another node
 		}
@@ -87,6 +88,13 @@ func (c *Cache) invalidatePeers(r *message.Request, targets []*message.Request, 
 	for _, group := range groups {
 		c.notify(Invalidation{InvalidateGroup, cachekey.Host(r) + "\n" + group})
 	}
+}
+
+// isAlwaysBypassed reports whether rt's Bypass also holds for other requests on the route. It may instead come from a
+// measure, or from access.ask.copy, which sets it only for users who are logged in.
+func isAlwaysBypassed(rt *route.Route) bool {
+	ask := rt.Credentials.Ask
+	return rt.Bypass && !rt.BypassIsTemporary && (ask == nil || len(ask.Copy) == 0)
 }
 
 // notify sends v to the other nodes, or after a handover to the new process.
