@@ -44,7 +44,11 @@ func (x *exchange) recordIfPublicPoll(resp *proxy.Response) {
 	url := c.purges.NameHashes(x.r).URL
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.publicPolls.set(url, time.Now().Add(publicPollTime), reason.None)
+	now := time.Now()
+	if c.publicPolls.collides(url, now) {
+		c.stats.PollsDisplaced.Add(1)
+	}
+	c.publicPolls.set(url, now.Add(publicPollTime), reason.None)
 }
 
 // forgetPublicPoll lets polls be passed again, because the response to r was not stored.
