@@ -54,48 +54,53 @@ func compareReleases(ctx context.Context, set settings) error {
 	fmt.Printf("%-20s %7s %7s %6s  %s\n", "", "old", "new", "ratio", "range")
 	for _, way := range cacheWays() {
 		way.connections = 32
-		line, err := s.compareWay(ctx, &way)
-		if err != nil {
+		t := benchmarkTopic{prepare: way.prepare, load: loadWrk}
+		if err := s.compareWay(ctx, t, &way.row, way.config); err != nil {
 			return fmt.Errorf("%s: %w", way.name, err)
 		}
-		fmt.Println(line)
+	}
+	visitors := visitorTopic(s)
+	for _, spec := range visitors.rows {
+		if err := s.compareWay(ctx, *visitors, &spec, ""); err != nil {
+			return fmt.Errorf("%s: %w", spec.name, err)
+		}
 	}
 	return nil
 }
 
-// compareWay starts new nodes, so that no way pays for what another has stored.
-func (s *suite) compareWay(ctx context.Context, way *cacheWay) (line string, err error) {
+// compareWay prints a line of the table. It starts new nodes, so that no way pays for what another has stored.
+func (s *suite) compareWay(ctx context.Context, t benchmarkTopic, spec *row, config string) error {
 	nodes, err := newEmptySuite(s.settings)
 	if err != nil {
-		return "", err
+		return err
 	}
 	defer nodes.close()
 	nodes.originURL = s.originURL
-	t := &benchmarkTopic{load: loadWrk}
 	for i, program := range []string{s.oldEdgePath, s.edgePath} {
 		nodes.edgePath = program
-		srv, err := nodes.startEdgeNode(ctx, fmt.Sprint("edge-", i), "{url: "+s.originURL+"}", "combined", way.config)
+		srv, err := nodes.startEdgeNode(ctx, fmt.Sprint("edge-", i), "{url: "+s.originURL+"}", "combined", config)
 		if err == nil {
-			err = way.prepare(ctx, nodes, srv)
+			err = t.prepare(ctx, nodes, srv, spec)
 		}
 		if err != nil {
-			return "", fmt.Errorf("%s: %w", program, err)
+			return fmt.Errorf("%s: %w", program, err)
 		}
 		t.servers = append(t.servers, srv)
 	}
 	costs := map[*server][]float64{}
-	for _, srv := range nodes.runOrder(t) {
-		got, err := nodes.sample(ctx, t, srv, &way.row)
+	for _, srv := range nodes.runOrder(&t) {
+		got, err := nodes.sample(ctx, &t, srv, spec)
 		if err != nil {
-			return "", err
+			return err
 		}
 		costs[srv] = append(costs[srv], got.Microseconds)
 	}
-	return formatComparison(way.name, costs[t.servers[0]], costs[t.servers[1]]), nil
+	fmt.Println(formatComparison(spec.name, costs[t.servers[0]], costs[t.servers[1]]))
+	return nil
 }
 
 // prepare fills the cache, and checks that a request takes the way.
-func (w *cacheWay) prepare(ctx context.Context, s *suite, srv *server) error {
+func (w *cacheWay) prepare(ctx context.Context, s *suite, srv *server, _ *row) error {
 	if err := preparePlainHTTP(ctx, s, srv, &w.row); err != nil {
 		return err
 	}

@@ -38,6 +38,8 @@ var headlines = []headline{
 	{"1 kB hit, no TLS, CPU µs", "http1", "1kB", "nginx"},
 	{"1 MB hit, no TLS, CPU µs", "http1", "1MB", "nginx"},
 	{"100 kB disk hit, CPU µs", "disk", "100kB", "nginx"},
+	{"a visitor's passed request, CPU µs", "visitor", visitorPassedRow, "nginx"},
+	{"a visitor's stored miss, CPU µs", "visitor", visitorStoredRow, "nginx"},
 	{"1 kB stored miss, CPU µs", "miss", "1kB", "nginx"},
 	{"1 kB stored miss, CPU µs", "miss", "1kB", "Traffic Server"},
 	{"100 kB stored miss, CPU µs", "miss", "100kB", "nginx"},
