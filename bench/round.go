@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// exactTopics are counted or computed, so their figures have no noise.
-var exactTopics = []string{"heap", "hitratio", "steering"}
+// exactTopics are counted or computed, so their figures are not rounded.
+var exactTopics = []string{"failover", "heap", "hitratio", "steering"}
 
 // exactRows matches the names of rows with counts.
 var exactRows = regexp.MustCompile(`origin requests|failed requests|^purges|^receipts`)

@@ -30,6 +30,10 @@ var leadingHeadlines = []headline{
 
 // headlines follow the rows of the network topic. They include the cases in which edge loses.
 var headlines = []headline{
+	{"failed requests while origins fail", "failover", failedTotalRow, "nginx"},
+	{"failed requests while origins fail", "failover", failedTotalRow, "HAProxy"},
+	{"slow requests while origins fail", "failover", slowTotalRow, "nginx"},
+	{"slow requests while origins fail", "failover", slowTotalRow, "HAProxy"},
 	{"1 kB hit, HTTP/2, CPU µs", "http2", "1kB", "nginx"},
 	{"1 kB hit, HTTP/2, no access logs, CPU µs", "http2", noLogsRow, "h2o"},
 	{"100 kB hit, HTTP/2, CPU µs", "http2", "100kB", "nginx"},

@@ -79,6 +79,7 @@ func allBenchmarkTopics(s *suite) []*benchmarkTopic {
 		},
 		{name: "burst", title: "Many new connections at once", extraServers: fresh, customMeasure: measureBurst},
 		overloadTopic(s),
+		{name: "failover", title: "Origins that fail", note: failoverNote, customMeasure: measureFailover},
 		{name: "live", title: "A live stream", customMeasure: measureLive},
 		{name: "latency", title: "Latency of hits", note: latencyNote, extraServers: fresh, customMeasure: measureLatency},
 		{name: "heap", title: "Memory for each object", extraServers: fresh[:1], customMeasure: measureHeap},
