@@ -252,6 +252,35 @@ func TestDiscoveryUpdatesAndSurvivesFailures(t *testing.T) {
 
 func pause(d time.Duration) { <-time.After(d) }
 
+// A service that restarts has no address for a while. Its new ones must be found soon.
+func TestFailedLookupsAreRepeatedWithinSeconds(t *testing.T) {
+	for failures := range 100 {
+		if got := lookupBackoff(failures); got < 500*time.Millisecond || got > 4*time.Second {
+			t.Errorf("pause after %d failures: got %v, want 0.5 to 4 s", failures+1, got)
+		}
+	}
+}
+
+// Only a different error is logged again.
+func TestRefusedLookupsHaveTheSameError(t *testing.T) {
+	d := Discover{Name: "web.test.", Type: DiscoverA, Resolvers: []string{refusingResolver(t)}}
+	_, _, first := lookUp(t.Context(), d)
+	_, _, second := lookUp(t.Context(), d)
+	if first == nil || fmt.Sprint(first) != fmt.Sprint(second) {
+		t.Errorf("got %v and then %v, want the same error twice", first, second)
+	}
+}
+
+// refusingResolver returns the address of a UDP socket that is connected elsewhere, and so refuses queries.
+func refusingResolver(t *testing.T) string {
+	conn, err := net.Dial("udp", startNameserver(t).addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { conn.Close() })
+	return conn.LocalAddr().String()
+}
+
 func TestResolvConf(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "resolv.conf")
 	if _, _, err := systemResolvers(file, "web"); err == nil || !strings.Contains(err.Error(), "discover.resolvers") {
