@@ -269,6 +269,23 @@ func TestBudgetLimitsRetries(t *testing.T) {
 	f.waitIdle()
 }
 
+func TestOnlyUnsentRequestsMoveForFree(t *testing.T) {
+	refused := markUnsent(errorf(KindRefused, "connection refused"))
+	for name, tt := range map[string]struct {
+		err                  error
+		hasAlternative, want bool
+	}{
+		"no connection":     {refused, true, true},
+		"no other endpoint": {refused, false, false},
+		"reset":             {errorf(KindTerminated, "connection reset"), true, false},
+		"refused stream":    {markUnsent(errorf(KindProtocol, "stream error: REFUSED_STREAM")), true, false},
+		"status":            {nil, true, false},
+	} {
+		c := &call{upstream: &upstream{}}
+		want(t, name, c.isFreeRetry(&attempt{err: tt.err}, tt.hasAlternative), tt.want)
+	}
+}
+
 func TestBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := new(budget)

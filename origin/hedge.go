@@ -80,6 +80,7 @@ func (c *call) pickHedge() *attempt {
 	}
 	hint := c.hint
 	hint.StrictAvoid, hint.AvoidTrial = true, true // two concurrent breaker trials would prove nothing
+	hint.Optional = true
 	t := c.pickEndpoint(hint)
 	if t.err != nil {
 		c.upstream.retryBudget.refund(time.Now())

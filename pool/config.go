@@ -91,7 +91,8 @@ type Health struct {
 	// Text or `hex:` bytes that must appear in the first 64 KiB of the reply to a TCP or UDP health check.
 	// Without it, no reply is required.
 	Expect string `yaml:"expect"`
-	// Time between health checks, with 20 % jitter. Default: 5s.
+	// Time between health checks, with 20 % jitter. While no endpoint works, one that is down is checked
+	// again after at most a second. Default: 5s.
 	Interval time.Duration `yaml:"interval"`
 	// Maximum duration of one health check. Default: 2s.
 	Timeout time.Duration `yaml:"timeout"`
@@ -117,7 +118,8 @@ type Breaker struct {
 	Window time.Duration `yaml:"window"`
 	// How long the circuit breaker stays open. The time doubles whenever it reopens. Default: 1s.
 	Open time.Duration `yaml:"open"`
-	// Maximum time that the circuit breaker stays open. Default: 30s.
+	// Maximum time that the circuit breaker stays open. It does not apply while no endpoint works: a failed
+	// one is then tested every `open`. Default: 30s.
 	OpenMax time.Duration `yaml:"open_max"`
 	// Concurrent test requests allowed while the circuit breaker is half-open. This many successes close
 	// it. Default: 3.

@@ -42,6 +42,6 @@ func (l *Lease) ShouldFailOver(avoid []string) bool {
 	l.pool.mu.Lock()
 	defer l.pool.mu.Unlock()
 	return l.endpoint.freeze.frozen && slices.ContainsFunc(l.pool.endpoints, func(e *endpoint) bool {
-		return e.healthy && e.probeErr == "" && e.breaker.state == breakerClosed && *e.spec.Weight > 0 && !slices.Contains(avoid, e.address)
+		return e.isInService() && e.probeErr == "" && !slices.Contains(avoid, e.address)
 	})
 }

@@ -104,14 +104,18 @@ func runRandomOps(t *testing.T, r *rand.Rand) {
 	}
 }
 
-// checkPick checks that the chosen endpoint was usable, unless the panic threshold was exceeded.
+// checkPick checks that the chosen endpoint was usable or due for an early trial, unless the panic threshold was
+// exceeded.
 func checkPick(t *testing.T, before State, l *Lease, cfg *Config) {
 	t.Helper()
 	out := 0
+	someWorks := false
 	var chosen EndpointState
 	for _, e := range before.Endpoints {
 		if !e.Up || e.Breaker != "closed" {
 			out++
+		} else if e.InRow == 0 {
+			someWorks = true
 		}
 		if e.Address == l.Address() {
 			chosen = e
@@ -120,7 +124,9 @@ func checkPick(t *testing.T, before State, l *Lease, cfg *Config) {
 	if out*100 > cfg.Breaker.OpenShare*len(before.Endpoints) {
 		return
 	}
-	if !chosen.Up || chosen.Breaker == "open" && time.Now().Before(chosen.OpenUntil) {
+	paused := chosen.Breaker == "open" && time.Now().Before(chosen.OpenUntil)
+	needed := !someWorks && time.Since(chosen.FailedAt) >= cfg.Breaker.Open
+	if !chosen.Up || (paused && !needed) {
 		t.Fatalf("%s was chosen: %+v", l.Address(), chosen)
 	}
 }

@@ -111,7 +111,7 @@ func (n *session) connect(ctx context.Context, dial func(endpoint string) error)
 			s.warn("stream: out of file descriptors, ports or memory", "err", err)
 			return s.refuse(refusedResources)
 		case !errors.Is(err, errUnresolved):
-			s.reportFailure(n.lease, err)
+			s.reportFailure(n.lease, err, time.Since(n.startedAt))
 		}
 		choice.Avoid = append(choice.Avoid, n.lease.Address())
 		n.lease.Done()

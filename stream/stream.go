@@ -137,11 +137,11 @@ func (s *stream) hint(client netip.Addr) pool.Hint {
 	return pool.Hint{Hash: hash, Sticky: cfg.Policy == pool.PolicyMaglev, UnresponsiveAfter: cfg.AnswerTimeout, User: pool.User{URL: hash}, StrictAvoid: true}
 }
 
-// reportFailure reports an unreachable endpoint to the pool.
-func (s *stream) reportFailure(lease *pool.Lease, err error) {
+// reportFailure reports an unreachable endpoint to the pool, and how long the session waited for it.
+func (s *stream) reportFailure(lease *pool.Lease, err error, after time.Duration) {
 	s.stats.EndpointFailures.Add(1)
 	s.warn("stream: cannot reach an endpoint", "endpoint", lease.Address(), "err", err)
-	lease.Observe(pool.Outcome{Failed: true, Err: err})
+	lease.Observe(pool.Outcome{Latency: after, Failed: true, Err: err})
 }
 
 // counts is a map of counters from which zero entries are deleted.

@@ -172,7 +172,7 @@ func (u *udpSession) recordSend(to direction, datagrams []datagram, err error) {
 // opens a new session.
 func (u *udpSession) checkError(err error) {
 	if !u.finished && (err == unix.ECONNREFUSED || err == unix.EHOSTUNREACH || err == unix.ENETUNREACH || err == unix.EACCES) {
-		u.stream.reportFailure(u.lease, err)
+		u.stream.reportFailure(u.lease, err, 0)
 		u.finish(endError)
 	}
 }

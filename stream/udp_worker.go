@@ -184,6 +184,7 @@ func (w *udpWorker) pickForPacket(s *stream, key flow) *pool.Lease {
 	default:
 		lease.Done()
 		choice.AvoidTrial = true
+		choice.Optional = true
 		lease, _ = s.pool.Pick(w.canceledCtx, choice) // nil after an error
 	}
 	return lease
