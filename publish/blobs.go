@@ -352,7 +352,7 @@ func (s *Sites) checkCapacity(more int64) error {
 	}
 	if used := s.stats.Bytes.Load(); more > 0 && used+more > s.storageLimit() {
 		return fail(ErrNoSpace, "publish.bytes (%v) is too small for %v more: raise it, or drop earlier versions with edge publish --forget",
-			unit.Bytes(s.storageLimit()), unit.Bytes(more))
+			unit.Bytes(s.storageLimit()), unit.Bytes(more).Approximate())
 	}
 	return nil
 }

@@ -150,6 +150,7 @@ func TestPreviewsCannotUseProductionSpace(t *testing.T) {
 
 		a.stats.Bytes.Add(1 << 60) // production is larger than the free disk space
 		a.changePreview("branch-3", Publish, "3", ErrNoSpace)
+		wantError(t, a.previews.checkSpace(1), ErrNoSpace, "lower store.disk.bytes")
 	})
 }
 

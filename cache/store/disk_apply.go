@@ -65,6 +65,6 @@ func (v *volume) apply(c DiskConfig) {
 	if int64(c.Bytes) == was {
 		return
 	}
-	v.log.Info("disk: directory size limit changed", "from", unit.Bytes(was).String(), "to", c.Bytes.String())
+	v.log.Info("disk: directory size limit changed", "from", unit.Bytes(was).Approximate(), "to", c.Bytes.String())
 	v.setBudget(int64(c.Bytes)) // maintenance lowers it if the file system lacks space
 }

@@ -40,7 +40,7 @@ func (v *volume) fitBudgetToFreeSpace() {
 	}
 	if was == configured {
 		v.log.Warn("disk: the file system has less space than store.disk.bytes; the cache is limited to the available space",
-			"configured", unit.Bytes(configured).String(), "room", unit.Bytes(bytes).String())
+			"configured", unit.Bytes(configured).String(), "room", unit.Bytes(bytes).Approximate())
 	}
 	v.setBudget(bytes)
 }

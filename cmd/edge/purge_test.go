@@ -192,6 +192,8 @@ func TestPurgeCommandFails(t *testing.T) {
 		{"targets beside all", purgeCmd{All: true, Targets: []string{"https://a/"}}, "", nil, exitUsage, "--all takes no targets"},
 		{"a timeout too long", purgeCmd{All: true, Timeout: time.Hour}, "", nil, exitUsage, "--timeout"},
 		{"a URL that is none", purgeCmd{Targets: []string{"https://a/", "https://a/#b"}}, "", nil, exitUsage, "https://a/#b: remove the fragment"},
+		{"a terminal escape", purgeCmd{Targets: []string{"https://a/\x1b[2J#b"}}, "", nil, exitUsage, "https://a/%1B[2J#b: "},
+		{"a pattern that reverses text", purgeCmd{Targets: []string{"http://a/\u202e/*"}}, "", nil, exitUsage, "http://a/%E2%80%AE/*: "},
 		{"a host of groups that is none", purgeCmd{Targets: []string{"x"}, Group: "https://a"}, "", nil, exitUsage, "groups.host: remove the scheme"},
 		{"after some that were purged", purgeCmd{Targets: []string{"-"}, Host: true}, numberedLines(256, "h%d") + "a/b", nil, exitUsage, "failed after purging 256 targets|a/b: "},
 		{"a line too long", purgeCmd{Targets: []string{"-"}}, strings.Repeat("x", 1<<17), nil, exitUsage, "longer than"},
@@ -218,6 +220,9 @@ func TestPurgeCommandFails(t *testing.T) {
 				if !strings.Contains(err.Error(), want) {
 					t.Errorf("error %q, want %q", err, want)
 				}
+			}
+			if strings.ContainsAny(err.Error(), "\x1b\u202e") {
+				t.Errorf("error %q, want no character that controls a terminal", err)
 			}
 			code := exitFailed
 			if coded, ok := errors.AsType[codedError](err); ok {

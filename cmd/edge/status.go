@@ -114,9 +114,10 @@ func printStatus(stdout io.Writer, st *admin.Status) {
 		row(l.Protocol, l.Address)
 	}
 	for _, t := range st.Store {
-		value := fmt.Sprintf("%s, %s of %s", pluralize(t.Objects, "object"), formatBytes(t.Bytes), unit.Bytes(t.BytesMax))
+		size := unit.Bytes(t.BytesMax).Approximate()
+		value := fmt.Sprintf("%s, %s of %s", pluralize(t.Objects, "object"), formatBytes(t.Bytes), size)
 		if t.Name == "disk" {
-			value = fmt.Sprintf("%s, %s, %s reserved of %s", pluralize(t.Objects, "object"), formatBytes(t.BytesFilled), formatBytes(t.Bytes), unit.Bytes(t.BytesMax))
+			value = fmt.Sprintf("%s, %s, %s reserved of %s", pluralize(t.Objects, "object"), formatBytes(t.BytesFilled), formatBytes(t.Bytes), size)
 		}
 		if t.Path != "" {
 			value += ", " + t.Path

@@ -130,7 +130,7 @@ func (c *storeStatCmd) run(stdout io.Writer) error {
 		fmt.Fprintf(w, "directory\t%s (format %d)\n", i.Path, i.FormatVersion)
 		fmt.Fprintf(w, "objects\t%d, plus %d slices of large objects\n", i.Objects, i.Slices)
 		fmt.Fprintf(w, "bytes\t%s in %d segment files, %s of them in use\n", formatBytes(i.Bytes), i.Segments, formatBytes(i.LiveBytes))
-		fmt.Fprintf(w, "unsealed\t%d segments, %s of incomplete writes\n", i.Unsealed, unit.Bytes(i.TornBytes))
+		fmt.Fprintf(w, "unsealed\t%d segments, %s of incomplete writes\n", i.Unsealed, unit.Bytes(i.TornBytes).Approximate())
 		fmt.Fprintf(w, "damaged\t%d segments\n", i.BadSegments)
 	}
 	return w.Flush()

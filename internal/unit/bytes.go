@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"unicode"
 )
 
 // Bytes is a number of bytes. In text it may carry a unit: B, kB, MB, GB, TB
@@ -68,4 +69,19 @@ func (b Bytes) String() string {
 		}
 	}
 	return text
+}
+
+// Approximate is like String, but rounds a size of more than four digits, such as a measured one: 101.3MiB.
+func (b Bytes) Approximate() string {
+	const digitsMax = 4
+	exact := b.String()
+	if strings.IndexFunc(exact, unicode.IsLetter) <= digitsMax {
+		return exact
+	}
+	for _, unit := range units { // the binary ones come first
+		if b >= unit.size {
+			return strconv.FormatFloat(float64(b)/float64(unit.size), 'f', 1, 64) + unit.name
+		}
+	}
+	return exact
 }

@@ -50,3 +50,14 @@ func FuzzBytes(f *testing.F) {
 		}
 	})
 }
+
+func TestApproximate(t *testing.T) {
+	for size, want := range map[Bytes]string{
+		0: "0B", 4097: "4097B", 256 * MiB: "256MiB", 1500e6: "1500MB", 900e9: "900GB",
+		10001: "9.8KiB", 106250752: "101.3MiB", 103761 * KiB: "101.3MiB", 10*GiB - 1: "10.0GiB",
+	} {
+		if got := size.Approximate(); got != want {
+			t.Errorf("%d bytes are %s, want %s", int64(size), got, want)
+		}
+	}
+}
