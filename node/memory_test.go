@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"edgecdn/cache/store"
+	"edgecdn/internal/machine"
 	"edgecdn/internal/unit"
 )
 
@@ -38,15 +39,62 @@ func TestMemoryUse(t *testing.T) {
 	}
 }
 
+// Other users of a machine count only during a shortage. All sizes are in MiB.
+func TestMemoryShortage(t *testing.T) {
+	const mib, unknown = 1 << 20, -1
+	for _, tt := range []struct {
+		name                                   string
+		total, cgroup, available, bodies, heap int64
+		low, exhausted                         bool
+	}{
+		{name: "512 MB, a full cache", total: 470, available: 160, bodies: 188, heap: 32},
+		{name: "512 MB, another program takes 110", total: 470, available: 50, bodies: 188, heap: 32, low: true},
+		{name: "512 MB, and the cache is halved", total: 470, available: 144, bodies: 94, heap: 32},
+		{name: "512 MB, many downloads", total: 470, available: 72, bodies: 188, heap: 120, low: true},
+		{name: "512 MB, nothing is left", total: 470, available: 0, bodies: 188, heap: 32, low: true, exhausted: true},
+		{name: "512 MB, no figure", total: 470, available: unknown, bodies: 188, heap: 32},
+		{name: "a container on a full machine", total: 512, cgroup: 512, available: 10, bodies: 188, heap: 32},
+		{name: "12 GiB beside a file system cache, 300 listed", total: 16384, available: 300, bodies: 12000, heap: 288},
+		{name: "12 GiB beside a file system cache, 250 listed", total: 16384, available: 250, bodies: 12000, heap: 288},
+		{name: "12 GiB of small objects, 300 listed", total: 16384, available: 300, bodies: 6144, heap: 6144},
+		{name: "12 GiB of small objects, 250 listed", total: 16384, available: 250, bodies: 6144, heap: 6144},
+		{name: "12 GiB, 120 listed", total: 16384, available: 120, bodies: 12000, heap: 288, low: true},
+		{name: "12 GiB, 20 listed", total: 16384, available: 20, bodies: 12000, heap: 288, low: true, exhausted: true},
+		{name: "a shortage raises no limit", total: 16384, available: 250, bodies: 15100, heap: 288, low: true},
+	} {
+		group := machine.Group{Limit: tt.cgroup * mib, Available: tt.available * mib}
+		m := memoryUse{limit: tt.total * mib, shortageLimit: shortageLimit(group, (tt.bodies+tt.heap)*mib),
+			nonRuntimeBytes: tt.bodies * mib, runtimeBytes: tt.heap * mib, uncollectableBytes: tt.heap * mib}
+		if low := m.headroom() < 0; low != tt.low || m.isExhausted() != tt.exhausted {
+			t.Errorf("%s: headroom %d, exhausted %v; want low %v, exhausted %v",
+				tt.name, m.headroom()/mib, m.isExhausted(), tt.low, tt.exhausted)
+		}
+		if !tt.low && m.heapLimit() <= m.uncollectableBytes {
+			t.Errorf("%s: the heap limit is %d, want more than the heap", tt.name, m.heapLimit()/mib)
+		}
+	}
+}
+
+func TestShortageIsMeasured(t *testing.T) {
+	cache := storeMemory{offHeapBytes: 1 << 30}
+	for available, wantLow := range map[int64]bool{1 << 20: true, shortageBytes - 1: false, shortageBytes: false} {
+		m, _ := newSlowMeasurements(cache, machine.Group{Available: available}).measure()
+		m.uncollectableBytes = m.runtimeBytes // the garbage of other tests must not count as room
+		if low := m.headroom() < 0; low != wantLow {
+			t.Errorf("with %d bytes available the headroom is %d, want low: %v", available, m.headroom(), wantLow)
+		}
+	}
+}
+
 // With the memory that docs/guides/operating.md recommends, the memory tier keeps its configured size.
 // With less memory, it is reduced.
 func TestFitMemory(t *testing.T) {
 	for _, tt := range []struct{ configured, group, want unit.Bytes }{
-		{256 * unit.MiB, 0, 256 * unit.MiB}, {256 * unit.MiB, 832 * unit.MiB, 256 * unit.MiB}, {4 * unit.GiB, 5632 * unit.MiB, 4 * unit.GiB},
+		{256 * unit.MiB, 470 * unit.MiB, 188 * unit.MiB}, {256 * unit.MiB, 832 * unit.MiB, 256 * unit.MiB}, {4 * unit.GiB, 5632 * unit.MiB, 4 * unit.GiB},
 		{256 * unit.MiB, 500 * unit.MiB, 200 * unit.MiB}, {0, 500 * unit.MiB, 200 * unit.MiB}, {64 * unit.MiB, 10 * unit.MiB, 8 * unit.MiB},
 	} {
 		cfg := store.Config{Memory: store.MemoryConfig{Bytes: tt.configured}}
-		if got := fitMemoryTierToCgroup(cfg, int64(tt.group), slog.New(slog.DiscardHandler)).Memory.Bytes; got != tt.want {
+		if got := fitMemoryTier(cfg, int64(tt.group), slog.New(slog.DiscardHandler)).Memory.Bytes; got != tt.want {
 			t.Errorf("%v in a group of %v: %v, want %v", tt.configured, tt.group, got, tt.want)
 		}
 	}

@@ -52,3 +52,29 @@ func TestMemoryAndUse(t *testing.T) {
 		}
 	}
 }
+
+func TestAvailable(t *testing.T) {
+	for meminfo, want := range map[string]int64{
+		"MemTotal: 100 kB\n":                    -1,
+		"MemAvailable: 0 kB\n":                  0,
+		"MemFree: 1 kB\nMemAvailable: 30 kB\n":  30 << 10,
+		"MemAvailable: 30 kB\nSwapFree: 5 kB\n": 35 << 10,
+	} {
+		root := fstest.MapFS{"proc/meminfo": {Data: []byte(meminfo)}}
+		if got := findGroup(root).Available; got != want {
+			t.Errorf("%q: %d bytes are available, want %d", meminfo, got, want)
+		}
+	}
+}
+
+// A machine reports somewhat less memory than it is sold with.
+func TestWindow(t *testing.T) {
+	const kib, mib = 1 << 10, 1 << 20
+	for memory, want := range map[int64]int{
+		470 * mib: 768 * kib, 970 * mib: mib, 1024 * mib: mib, 1950 * mib: 2 * mib, 3800 * mib: 4 * mib, 1 << 40: 4 * mib,
+	} {
+		if got := Window(memory, 768*kib, 4*mib); got != want {
+			t.Errorf("with %d MiB the window is %d KiB, want %d", memory/mib, got/kib, want/kib)
+		}
+	}
+}
