@@ -74,3 +74,12 @@ func TestLowMemory(t *testing.T) {
 		t.Errorf("%d of 54 connections were closed, want 3", stats.ConnectionsShed.Load())
 	}
 }
+
+func TestQUICUploadWindowFollowsMemory(t *testing.T) {
+	limits := Limits{}.WithDefaults()
+	for memory, want := range map[int64]uint64{512 << 20: 1 << 20, 2 << 30: 2 << 20, 4 << 30: 3 << 20} {
+		if got := quicConfig(&limits, false, memory).MaxStreamReceiveWindow; got != want {
+			t.Errorf("with %d MiB a stream's window is %d bytes, want %d", memory>>20, got, want)
+		}
+	}
+}

@@ -10,8 +10,6 @@ import (
 	"os"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"edgecdn/server/gate"
 )
 
@@ -25,29 +23,17 @@ const (
 // awaitDelivery discards the client's frames until it has acknowledged every byte or has closed the
 // connection, for at most limits.stall_timeout.
 func (c *conn) awaitDelivery() {
-	if c.broken || c.unackedBytes() <= shutdownFramesBytes {
+	if c.broken || gate.UnackedBytes(c.nc) <= shutdownFramesBytes {
 		return
 	}
 	c.mu.Unlock()
 	defer c.mu.Lock()
 	end := time.Now().Add(c.listener.Limits().StallTimeout)
 	frames := io.LimitReader(c.nc, lingerBytes)
-	for c.unackedBytes() > 0 && time.Now().Before(end) {
+	for gate.UnackedBytes(c.nc) > 0 && time.Now().Before(end) {
 		_ = c.nc.SetReadDeadline(time.Now().Add(deliveryPoll)) // if this fails, so does the read
 		if _, err := io.Copy(io.Discard, frames); !errors.Is(err, os.ErrDeadlineExceeded) {
 			return
 		}
 	}
-}
-
-// unackedBytes returns how many bytes TCP still holds for the client.
-func (c *conn) unackedBytes() int {
-	tcp, bytes := gate.UnderlyingTCP(c.nc), 0
-	if tcp == nil {
-		return 0
-	}
-	if socket, err := tcp.SyscallConn(); err == nil {
-		_ = socket.Control(func(fd uintptr) { bytes, _ = unix.IoctlGetInt(int(fd), unix.SIOCOUTQ) }) // 0 after an error
-	}
-	return bytes
 }

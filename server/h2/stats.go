@@ -22,6 +22,8 @@ type Stats struct {
 	TooSlow atomic.Uint64
 	// Idle counts connections closed by limits.idle_timeout.
 	Idle atomic.Uint64
+	// IdleCrowded counts idle connections closed earlier than that, because the node was crowded.
+	IdleCrowded atomic.Uint64
 	// HeaderTimeouts counts connections ended by limits.header_timeout.
 	HeaderTimeouts atomic.Uint64
 	// Exhausted counts connections that reached limits.connection_requests.

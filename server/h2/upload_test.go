@@ -6,21 +6,30 @@ import (
 	"testing"
 
 	"golang.org/x/net/http2"
+
+	"edgecdn/server/gate"
 )
 
 // The handler reads enough of each body for two window updates. Only a long body of known length gets a
-// larger window, and only once.
+// larger window, only once, and only if the node has the memory.
 func TestUploadWindow(t *testing.T) {
 	read := make(chan struct{})
-	e := start(t, setup{handler: func(_ http.ResponseWriter, r *http.Request) {
+	handler := func(_ http.ResponseWriter, r *http.Request) {
 		_, _ = io.CopyN(io.Discard, r.Body, 2*windowUpdateMin)
 		read <- struct{}{}
 		<-r.Context().Done()
-	}})
+	}
+	long := []string{"content-length", "20000000"}
 	for _, test := range []struct {
 		header []string
+		memory int64
 		window int
-	}{{[]string{"content-length", "20000000"}, uploadWindow}, {[]string{"content-length", "900000"}, streamWindow}, {nil, streamWindow}} {
+	}{
+		{long, 4 << 30, 3 << 20}, {long, 2 << 30, 2 << 20}, {long, 512 << 20, 1 << 20},
+		{[]string{"content-length", "900000"}, 4 << 30, streamWindow}, {nil, 4 << 30, streamWindow},
+	} {
+		e := start(t, setup{inMemory: true, handler: handler})
+		e.plainEngine.uploadWindow = int64(gate.UploadWindow(test.memory))
 		w := e.dial(t)
 		w.post(1, "/", test.header...)
 		for range 2 * windowUpdateMin / frameBytesMax {

@@ -18,6 +18,8 @@ type Stats struct {
 	HeaderTimeouts atomic.Uint64
 	// IdleClosed counts connections closed because of limits.idle_timeout.
 	IdleClosed atomic.Uint64
+	// IdleCrowded counts idle connections closed earlier than that, because the node was crowded.
+	IdleCrowded atomic.Uint64
 	// RequestsMax counts connections that reached limits.connection_requests.
 	RequestsMax atomic.Uint64
 	// Rejected counts requests that arrived after the final GOAWAY. Clients may retry them elsewhere.

@@ -1,0 +1,62 @@
+package h1
+
+import (
+	"bufio"
+	"crypto/tls"
+	"net/http"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"edgecdn/server/gate"
+	"edgecdn/server/wiretest"
+)
+
+// A request that waits is not idle, however long it takes.
+func TestIdleConnectionsMakeWay(t *testing.T) {
+	runInSynctest(t, func(t *testing.T, secure bool) {
+		slow := func(http.ResponseWriter, *http.Request) { time.Sleep(4 * gate.CrowdedIdleTimeout) }
+		e := start(t, setup{inMemory: true, useTLS: secure, limits: gate.Limits{Connections: 4}, handler: slow})
+		wiretest.Crowd(t, e.gate)
+		c := e.dial()
+		c.get("/")
+		idleSince := time.Now()
+		c.wantClosed()
+		if idle := time.Since(idleSince); idle != gate.CrowdedIdleTimeout {
+			t.Errorf("closed after %v, want %v", idle, gate.CrowdedIdleTimeout)
+		}
+		if crowded, ordinary := e.stats.IdleCrowded.Load(), e.stats.IdleTimeouts.Load(); crowded != 1 || ordinary != 0 {
+			t.Errorf("%d early and %d ordinary timeouts are counted, want 1 and 0", crowded, ordinary)
+		}
+	})
+}
+
+func TestCrowdedNodeWaitsForDelivery(t *testing.T) {
+	const pause, ordinary = 22 * time.Second, 40 * time.Second
+	for name, tt := range map[string]struct {
+		then func(*testServer, *wiretest.Undelivered)
+		want time.Duration
+	}{
+		"delivered":       {func(_ *testServer, c *wiretest.Undelivered) { c.Deliver() }, 25 * time.Second},
+		"drained":         {func(e *testServer, _ *wiretest.Undelivered) { e.gate.Connections.Drain(false) }, pause},
+		"never delivered": {func(*testServer, *wiretest.Undelivered) {}, ordinary},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			e := start(t, setup{inMemory: true, useTLS: true, limits: gate.Limits{Connections: 4, IdleTimeout: ordinary}})
+			wiretest.Crowd(t, e.gate)
+			ours, theirs := wiretest.Pair()
+			server := wiretest.NewUndelivered(t, theirs)
+			e.goroutines.Go(func() { e.serve(server) })
+			secure := tls.Client(ours, &tls.Config{RootCAs: e.roots, ServerName: "a.test"})
+			defer secure.Close()
+			c := &client{secure, t, bufio.NewReader(secure)}
+			c.get("/")
+			idleSince := time.Now()
+			time.AfterFunc(pause, func() { tt.then(e, server) })
+			c.wantClosed()
+			if idle := time.Since(idleSince); idle != tt.want {
+				t.Errorf("%s: closed after %v, want %v", name, idle, tt.want)
+			}
+		})
+	}
+}

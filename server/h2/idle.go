@@ -1,0 +1,45 @@
+package h2
+
+// idle.go closes a connection that has had no stream for its idle timeout.
+
+import (
+	"time"
+
+	"edgecdn/server/gate"
+)
+
+func (c *conn) isIdle() bool { return len(c.streams) == 0 }
+
+// beginIdle starts the idle timeout. It must not shrink later: only the client's next frames would wake the
+// loop, which would then drop the request that they carry.
+func (c *conn) beginIdle(now time.Time) {
+	c.idleSince = now
+	c.idleTimeout = c.listener.Connections.IdleTimeout(c.requestCount > 0)
+}
+
+func (c *conn) idleDeadline() time.Time { return c.idleSince.Add(c.idleTimeout.Duration) }
+
+// extendIdleTimeout starts a shortened timeout again, because the client is still receiving or reading its
+// last response. limits.idle_timeout remains the limit.
+func (c *conn) extendIdleTimeout() {
+	if !c.idleTimeout.Shortened {
+		return
+	}
+	ordinary := c.listener.Limits().IdleTimeout
+	extended := max(c.lastReadTime.Sub(c.idleSince)+gate.CrowdedIdleTimeout, c.idleTimeout.Duration)
+	c.idleTimeout = gate.IdleTimeout{Duration: min(extended, ordinary), Shortened: extended < ordinary}
+}
+
+// handleIdleTimeout terminates the connection, or extends its timeout.
+func (c *conn) handleIdleTimeout() {
+	switch {
+	case !c.idleTimeout.Shortened:
+		c.engine.stats.Idle.Add(1)
+	case c.writing || c.pendingBytes() > 0 || gate.UnackedBytes(c.nc) > 0:
+		c.extendIdleTimeout()
+		return
+	default:
+		c.engine.stats.IdleCrowded.Add(1)
+	}
+	c.terminate(codeNoError, "")
+}
