@@ -17,8 +17,8 @@ import (
 // stored. The caller unregisters it.
 func (x *exchange) beginPost() *fill {
 	c, r := x.cache, x.r
-	if r.Method != http.MethodPost || r.Route.Bypass || r.Route.GraphQL || !cachekey.IsKeyable(r) || cachekey.OmitsInput(r) ||
-		cachekey.NormalizesHeader(r) {
+	if r.Method != http.MethodPost || r.Route.Bypass || r.Route.GraphQL || !cachekey.IsKeyable(r) ||
+		cachekey.ResponseIsNotForKey(r) || cachekey.NormalizesHeader(r) {
 		return nil
 	}
 	f := c.newFill(r, x.arrivalOrder)

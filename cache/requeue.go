@@ -12,17 +12,17 @@ import (
 	"edgecdn/message"
 )
 
-// failOrRequeue serves a request whose fill has failed, or reports true to repeat the lookup. found is the
+// failOrRequeue serves a request whose fill has failed, or lets it queue once more. found is the
 // stored response that the request's lookup found, or nil.
-func (x *exchange) failOrRequeue(f *fill, leader bool, found *policy.Response) bool {
+func (x *exchange) failOrRequeue(f *fill, leader bool, found *policy.Response) stepResult {
 	if !leader && !x.r.Requeued && errors.Is(f.err, ticket.ErrOverloaded) && x.cache.proxy.Ticket(x.r).Verify() != 0 {
 		x.r.Requeued = true
-		return true
+		return lookUpAgain
 	}
 	if leader || !x.sendStaleThatFillLacked(f, found) {
 		x.failFetch(f.err)
 	}
-	return false
+	return served
 }
 
 // sendStaleThatFillLacked sends a response within stale-if-error that was stored after f began and before the
@@ -40,8 +40,7 @@ func (x *exchange) sendStaleThatFillLacked(f *fill, found *policy.Response) bool
 	}
 	x.cache.stats.StaleOnError.Add(1)
 	x.fillFwd, x.fillStatus = message.FwdStale, 0
-	again := x.sendLookupResult(current, now, reason.StaleIfError)
-	return !again
+	return x.sendLookupResult(current, now, reason.StaleIfError) == served
 }
 
 // outranks reports whether f should take the place of a fill that it would otherwise join. Requeued

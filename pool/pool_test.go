@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"edgecdn/internal/testseed"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -301,11 +303,12 @@ func TestSlowStart(t *testing.T) {
 			if err := p.Apply(func() Config { c := staticConfig(3); c.Policy, c.SlowStart = policy, new(10*time.Second); return c }()); err != nil {
 				t.Fatal(err)
 			}
+			rng := testseed.Rand(t)
 			for _, step := range []struct{ after, low, high int }{{0, 5, 80}, {5, 95, 260}, {5, 250, 415}} { // finally 333 ± 15
 				time.Sleep(time.Duration(step.after) * time.Second)
 				got := 0
 				for range 1000 {
-					if sendRequest(t, p, Hint{Hash: rand.Uint64()}, outcomeSuccess) == "c:1" {
+					if sendRequest(t, p, Hint{Hash: rng.Uint64()}, outcomeSuccess) == "c:1" {
 						got++
 					}
 				}

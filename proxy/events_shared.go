@@ -88,7 +88,8 @@ func (p *Proxy) openEvents(ctx context.Context, r *message.Request, lastID strin
 	if got.Code != http.StatusOK || !message.IsEventStream(got.Fields) || isPersonal || coded {
 		conditions := policy.ParseConditions(r.Fields)
 		storable, why := policy.Storable(r, &got.Received, resp.ContentLength)
-		if own != nil && !storable && got.Code < 500 && !conditions.HasOriginPreconditions() && !cachekey.OmitsNeededInput(r) && unlink() {
+		if own != nil && !storable && got.Code < 500 && !conditions.HasOriginPreconditions() &&
+			!cachekey.SharedFetchMayDiffer(r) && unlink() {
 			own <- &unsharedResponse{got, why, context.AfterFunc(ctx, func() { cancel(); _ = resp.Body.Close() }), cancel}
 			return nil, nil, relay.ErrNotShareable
 		}

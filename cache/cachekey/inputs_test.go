@@ -140,7 +140,7 @@ func TestInputsOutsideTheKey(t *testing.T) {
 		{only, "/", "a=1; b=2", result{omits: true, omitsNeeded: true}},
 	} {
 		r := keyed(t, c.key, c.target, "accept: x", "cookie: "+c.cookie)
-		if got := (result{OmitsInput(r), OmitsNeededInput(r), SendsUnkeyedCookies(r)}); got != c.want {
+		if got := (result{ResponseIsNotForKey(r), SharedFetchMayDiffer(r), SendsUnkeyedCookies(r)}); got != c.want {
 			t.Errorf("case %d, %s with %q: got %+v, want %+v", i, c.target, c.cookie, got, c.want)
 		}
 	}

@@ -130,9 +130,9 @@ func PrimaryHost(r *message.Request) string {
 	return rt.Host
 }
 
-// OmitsInput reports whether a shared fetch omits r's host or some of its query parameters or cookies. If so,
-// the response to r itself must not be stored under r's key.
-func OmitsInput(r *message.Request) bool {
+// ResponseIsNotForKey reports whether the response to r itself must not be stored under r's key, because a shared
+// fetch omits r's host or some of its query parameters or cookies.
+func ResponseIsNotForKey(r *message.Request) bool {
 	if query := r.Query(); OriginHost(r) != r.Host || len(r.Route.AppendQuery(nil, query)) != len(query) {
 		return true
 	}
@@ -181,10 +181,11 @@ func RulesChanged(r *message.Request, order uint64) bool {
 	return order < since.All || strings.IndexByte(r.Target, '?') >= 0 && bytes.IndexByte(AppendURL(buf[:0], r), '?') >= 0
 }
 
-// OmitsNeededInput is like OmitsInput, but ignores query parameters that are known to make no
-// difference: those that the route denies by name, and campaign tracking parameters. Other parameters
-// that an allow list drops do count, because the operator may have overlooked one, such as a token.
-func OmitsNeededInput(r *message.Request) bool {
+// SharedFetchMayDiffer reports whether the origin may answer a shared fetch differently from r itself. Unlike
+// ResponseIsNotForKey, it ignores query parameters that are known to make no difference: those that the route denies
+// by name, and campaign tracking parameters. Other parameters that an allow list drops do count, because the
+// operator may have overlooked one, such as a token.
+func SharedFetchMayDiffer(r *message.Request) bool {
 	if r.Route.Key.Query.Allow != nil {
 		for parameter := range strings.SplitSeq(r.Query(), "&") {
 			name, _, _ := strings.Cut(parameter, "=")
@@ -197,7 +198,7 @@ func OmitsNeededInput(r *message.Request) bool {
 	return OriginHost(r) != r.Host || OnlyKeyCookies(r.Route) && hasUnkeyedCookies(r)
 }
 
-// MayOmitNeededInput reports whether OmitsNeededInput can be true for a request on the route.
-func MayOmitNeededInput(rt *route.Route) bool {
+// RouteAltersFetches reports whether SharedFetchMayDiffer can be true for a request on the route.
+func RouteAltersFetches(rt *route.Route) bool {
 	return rt.Key.Query.Allow != nil || OnlyKeyCookies(rt) || (rt.Key.Host != nil && !*rt.Key.Host)
 }
