@@ -40,7 +40,9 @@ func (m *manual) testTasks(t *testing.T) {
 }
 
 func (m *manual) bootCopiedCluster(t *testing.T) *copiedCluster {
-	requirePrograms(t, "rsync", "ssh", "sshd", "curl")
+	for _, program := range []string{"rsync", "ssh", "sshd", "curl"} {
+		findSystemProgram(t, program)
+	}
 	lan := newLAN(t)
 	var listener net.Listener
 	var err error

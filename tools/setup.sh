@@ -23,6 +23,8 @@ node nodejs the check of JavaScript, and tests with clients and servers from npm
 npm npm the check of JavaScript, and tests with clients and servers from npm
 /usr/lib/python3/dist-packages/grpc python3-grpcio tests with the gRPC of Python
 /usr/lib/python3/dist-packages/websockets python3-websockets tests with the WebSockets of Python
+sshd openssh-server tests with ssh
+rsync rsync the test of the routine tasks
 iptables iptables tests with a firewall
 zsync zsync the test of updates with zsync'
 release_needs='dockerd docker.io tests of the images
@@ -30,8 +32,6 @@ docker-compose docker-compose tests of the compose file
 busybox busybox-static tests of the images
 ansible-playbook ansible-core the test of the Ansible playbook
 debootstrap debootstrap tests of the packages
-sshd openssh-server layer 4 tests with ssh
-rsync rsync the test of the routine tasks
 swaks swaks layer 4 tests with mail
 aiosmtpd python3-aiosmtpd layer 4 tests with mail
 mosquitto mosquitto layer 4 tests with MQTT
