@@ -37,7 +37,7 @@ func (c *Config) validateACME(report func(path, problem string)) {
 // because they may cover such names.
 func (c *Config) warnUnorderedNames(d *decoder) {
 	tls := &c.Server.TLS
-	if !tls.ACME.Enabled() || tls.ACME.Hosts || len(tls.Certificates) > 0 {
+	if len(c.Server.HTTPS) == 0 || !tls.ACME.Enabled() || tls.ACME.Hosts || len(tls.Certificates) > 0 {
 		return
 	}
 	omitted := tls.ACME.Omits(c.Server.HostNames)
@@ -46,7 +46,7 @@ func (c *Config) warnUnorderedNames(d *decoder) {
 	}
 	names := fmt.Sprintf("%q", omitted[0])
 	if len(omitted) > 1 {
-		names += fmt.Sprintf(" and %d more under hosts", len(omitted)-1)
+		names += fmt.Sprintf(" and %d more", len(omitted)-1)
 	}
-	d.warn("server.tls.acme.names", "lacks "+names+", for which HTTPS fails: add each name, or write hosts: true")
+	d.warn("server.tls.acme.names", "lacks "+names+": add each name that needs HTTPS, or write hosts: true")
 }
