@@ -149,6 +149,7 @@ func (b *bbr) sent(now time.Duration, number, size int64) {
 		b.sampler.markAppLimited(b.packetSize)
 		b.appLimitedTime = 0
 	}
+	b.sampler.forgetLostProbe(now - idleRestartThreshold)
 	if b.sampler.idle() && now-b.sampler.ackedAt > idleRestartThreshold {
 		b.inflightLimit.resumeAfterIdle(b.model.bdp())
 	}

@@ -51,6 +51,7 @@ type path struct {
 	reorderBy        time.Duration
 	ecnMarkThreshold time.Duration // packets that queue longer get ECN's congestion mark
 	varyRate         bool          // the rate changes between 25 and 100 % every 2 s
+	mtu              int           // larger IP packets vanish; 0 for no limit
 }
 
 // These are the values of quic-go's private ECN type.
@@ -132,6 +133,9 @@ func (l *link) transmit(p simnet.Packet, to simnet.PacketReceiver) {
 	// Every packet draws the same three random numbers, so that all controllers see the same losses.
 	lose, hold, overtake := l.random.Float64(), l.random.Float64(), l.random.Float64()
 	l.offered++
+	if l.mtu > 0 && len(p.Data)+28 > l.mtu {
+		return
+	}
 	at, ok := l.enqueue(&p)
 	if !ok {
 		l.dropped++

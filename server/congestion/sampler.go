@@ -54,6 +54,14 @@ type sampler struct {
 
 func (s *sampler) idle() bool { return len(s.outstanding) == 0 }
 
+// forgetLostProbe empties the list if its only packet was sent before the given time. That is a path MTU probe
+// that was too large. Nothing follows it on an idle connection, so it would hide the pause.
+func (s *sampler) forgetLostProbe(before time.Duration) {
+	if len(s.outstanding) == 1 && s.outstanding[0].sentAt < before {
+		s.outstanding = s.outstanding[1:]
+	}
+}
+
 func (s *sampler) sent(now time.Duration, number int64) {
 	if s.idle() {
 		s.ackedAt, s.sentAt = now, now
