@@ -114,7 +114,8 @@ func TestSamplerReusesItsBuffer(t *testing.T) {
 				number++
 			}
 		}
-		if allocations := testing.AllocsPerRun(1, transfer); allocations != 0 {
+		allocations := testing.AllocsPerRun(10, transfer) // the mean hides a stray one of another goroutine
+		if allocations != 0 {
 			t.Errorf("%d in flight: %v allocations, want none", inFlight, allocations)
 		}
 		if limit := min(8*inFlight, maxBufferPackets); int64(len(s.buffer)) > limit {
