@@ -38,6 +38,29 @@ func TestDisconnectIsNoticedInTimeAfterAnEarlierRequest(t *testing.T) {
 	}
 }
 
+// The end of the input may mean that the client has only closed its sending side.
+func TestTimerOfAnEarlierRequestCancelsNoQuickOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const handlerTime = disconnectWatchDelayMin / 2
+		e := start(t, setup{inMemory: true, handler: func(_ http.ResponseWriter, r *http.Request) {
+			select {
+			case <-time.After(handlerTime):
+			case <-r.Context().Done():
+				t.Errorf("the request was cancelled within %v, want it to finish", handlerTime)
+			}
+		}})
+		c := e.dial()
+		began := time.Now()
+		c.send(getRoot)
+		c.read("GET")
+		<-time.After(disconnectWatchDelay - time.Since(began) - handlerTime/2)
+		c.send(getRoot)
+		synctest.Wait()
+		_ = c.Close()
+		<-time.After(disconnectWatchDelay)
+	})
+}
+
 // The timer expires at every stage of a request, and while the connection is idle.
 func TestWatchDoesNotDisturbLaterRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
