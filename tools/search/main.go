@@ -65,7 +65,7 @@ func packagesWith(project fs.FS, texts ...string) ([]string, error) {
 		switch {
 		case err != nil:
 			return err
-		case slices.Contains([]string{".git", "bin", "data", "deploy", "e2e", "tools"}, path):
+		case entry.IsDir() && slices.Contains([]string{".git", "bin", "data", "deploy", "e2e", "tools"}, path):
 			return fs.SkipDir
 		case !strings.HasSuffix(path, "_test.go"):
 			return nil

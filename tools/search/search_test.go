@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/fstest"
 	"testing/synctest"
 	"time"
 )
@@ -72,6 +73,19 @@ func TestRepeats(t *testing.T) {
 		if got := tt.batch.repeats(tt.output); !slices.Equal(got, tt.want) {
 			t.Errorf("%s: got %q, want %q", tt.name, got, tt.want)
 		}
+	}
+}
+
+// In a linked work tree, .git is a file.
+func TestPackagesWith(t *testing.T) {
+	seeded := &fstest.MapFile{Data: []byte("testseed.For(t)")}
+	project := fstest.MapFS{
+		".git": {}, "a/a_test.go": seeded, "a/b_test.go": seeded, "b/b.go": seeded, "c/c_test.go": {},
+		"d/e/e_test.go": seeded, "e2e/a_test.go": seeded,
+	}
+	got, err := packagesWith(project, "testseed.For(")
+	if want := []string{"./a", "./d/e"}; err != nil || !slices.Equal(got, want) {
+		t.Errorf("got %q and %v, want %q", got, err, want)
 	}
 }
 
