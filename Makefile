@@ -43,7 +43,8 @@ TIME     ?= 30m
 SOAKTIME ?= 1m
 FUZZTIME ?= 10s
 # The parts of make bench. The flags in BENCH select among the tables of the first.
-BENCH_PARTS = $(or $(ONLY),$(if $(BENCH),peers,peers release limits))
+COMMA       = ,
+BENCH_PARTS = $(or $(subst $(COMMA), ,$(ONLY)),$(if $(BENCH),peers,peers release limits))
 # The packages in which a mistake leaks or loses data.
 MUTATE ?= access access/htpasswd access/signedurl cache/cachekey cache/policy cache/purged dictionary measure message origin/files publish/rules purge/forms
 
@@ -156,9 +157,10 @@ fuzz:
 timed-%:
 	@TIMEFORMAT='== $* took %0R s, and %0U + %0S s of CPU'; time $(MAKE) $*
 
-# The rename lets steps that run at once each build it.
+# The rename lets steps that run at once each build it. The file is named, because the module of the
+# tools needs a later patch release of Go than make test does.
 $(REPORT):
-	@$(GO) -C tools build -o ../$@.$$$$ ./testreport && mv $@.$$$$ $@
+	@$(GO) build -o $@.$$$$ tools/testreport/main.go && mv $@.$$$$ $@
 
 setup-full:
 	@tools/setup.sh full
