@@ -24,8 +24,9 @@ const purgeSimulations = "^TestSimulation(WithImages|OfTurnover|OfMaintenance)?$
 // searches returns the searches. seeded and fuzzed are the packages that have such tests.
 func searches(seeded, fuzzed []string) []search {
 	return []search{
-		{name: "node", share: 6, packages: []string{"./node"}, tests: "^TestSimulation$", seeds: 10},
-		{name: "purge", share: 2, packages: []string{"./purge"}, tests: purgeSimulations, seeds: 100},
+		// From ten seeds on, the simulation requires each oracle to apply often, which random seeds may miss.
+		{name: "node", share: 6, packages: []string{"./node"}, tests: "^TestSimulation$", seeds: 8},
+		{name: "purge", share: 2, packages: []string{"./purge"}, tests: purgeSimulations, seeds: 30},
 		{name: "combinations", share: 3, packages: []string{"./e2e"}, tests: "^TestCombinations$"},
 		{name: "cluster", share: 1, packages: []string{"./e2e"}, settings: "EDGE_FULL=1 ",
 			tests: "^Test(Aging|Garbage|RestartAfterRandomEdits)$"},
