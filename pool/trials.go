@@ -19,6 +19,10 @@ const trialWaitMax = time.Second
 // slowFailureMin separates timeouts from failures that take only a round trip, and so delay nobody.
 const slowFailureMin = 250 * time.Millisecond
 
+// overdueAfterRequests is how many requests must avoid a trial before it is overdue. Time alone would give a broken
+// endpoint every request of a quiet site.
+const overdueAfterRequests = 50
+
 // nothingWorks reports whether every endpoint is out of service or has stopped working. Called with mu held.
 func (p *Pool) nothingWorks() bool {
 	works := func(e *endpoint) bool { return e.isInService() && !e.hasStoppedWorking() }
@@ -88,14 +92,18 @@ func (e *endpoint) lastTried() time.Time {
 }
 
 // acceptsTrial reports whether the request may be e's trial although an endpoint in service could take it. One that
-// cannot be retried does so if no other has come for Breaker.Window, because all requests may be like it. Called
-// with mu held.
+// cannot be retried does so if the trial is overdue, because all requests may be like it. Such trials run one at a
+// time: they may be lost, or be uploads that hold their place for long. Called with mu held.
 func (p *Pool) acceptsTrial(now time.Time, hint *Hint, e *endpoint) bool {
 	if !hint.AvoidTrial {
 		return true
 	}
-	window := p.cfg.Breaker.Window
-	return !hint.Optional && now.Sub(e.breaker.openUntil) >= window && now.Sub(e.failedAt) >= window
+	b, window := &e.breaker, p.cfg.Breaker.Window
+	if hint.Optional || b.trialsInFlight > 0 || now.Sub(b.openUntil) < window || now.Sub(e.failedAt) < window {
+		return false
+	}
+	// A trial whose client gave up is no failure, so the window also counts from its start.
+	return b.lastTrialSucceeded || (b.timesAvoided >= overdueAfterRequests && now.Sub(b.lastTrial) >= window)
 }
 
 // hasPromisingTrial reports whether e's latest trial has just begun, and may end soon. Called with mu held.

@@ -177,8 +177,43 @@ func TestOverdueTrialTakesAnyRequest(t *testing.T) {
 		time.Sleep(time.Minute)
 		hedge := Hint{AvoidTrial: true, Optional: true}
 		want(t, "an optional request", sendRequest(t, p, hedge, outcomeSuccess), "b:1")
-		steadyPosts(t, p, 3, time.Millisecond, nil)
+		steadyPosts(t, p, overdueAfterRequests+3, time.Millisecond, nil)
 		want(t, "breaker after its return", state(t, p, "a:1").Breaker, "closed")
+	})
+}
+
+func TestOverdueTrialsLoseFewRequests(t *testing.T) {
+	gaveUp := Outcome{Latency: time.Second, Canceled: true}
+	for name, tt := range map[string]struct {
+		gap    time.Duration
+		result Outcome
+		most   int
+	}{
+		"a quiet site":                   {time.Minute, outcome503, 11},
+		"clients give up":                {100 * time.Millisecond, gaveUp, 5},
+		"a quiet site's clients give up": {time.Minute, gaveUp, 11},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			p := newTestPool(t, staticConfig(2))
+			eject(t, p, "a:1", outcomeFailure)
+			got := steadyPosts(t, p, 600, tt.gap, map[string]Outcome{"a:1": tt.result})
+			wantBetween(t, name+": requests at the broken endpoint", got["a:1"], 1, tt.most)
+		})
+	}
+}
+
+// The response header of an upload or a gRPC stream may take hours.
+func TestLongOverdueTrialsLeaveRoomForAFailover(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newTestPool(t, staticConfig(2))
+		eject(t, p, "a:1", outcomeFailure)
+		for range 300 {
+			time.Sleep(time.Second)
+			pick(t, p, Hint{AvoidTrial: true})
+		}
+		eject(t, p, "b:1", outcomeFailure)
+		got := steadyPosts(t, p, 10, time.Millisecond, nil)
+		want(t, "requests at the endpoint that has returned", got["a:1"], 10)
 	})
 }
 
