@@ -14,6 +14,12 @@ func (s *comboSite) mountOrigin(folder string, origin yamlBlock, more string) {
 	s.configurePath(false, "/"+folder+"/*", "origin: "+s.addOrigin(folder, origin)+more)
 }
 
+// addDeadEndpoint gives an origin a second endpoint, which refuses connections. No request may fail because of it.
+func addDeadEndpoint(origin yamlBlock) {
+	_, port, _ := strings.Cut(origin["url"].(string), "127.0.0.1:")
+	origin.add(`endpoints: [{address: "127.0.0.2:%s"}, {address: "127.0.0.1:%[1]s"}]`, port)
+}
+
 // addConnectionLogins adds an origin that remembers who has logged in on a connection, as NTLM and Negotiate do.
 // Its page names that user, and does not say that it is private.
 func addConnectionLogins(d dice, s *comboSite) {
@@ -33,6 +39,7 @@ func addConnectionLogins(d dice, s *comboSite) {
 	if s.round.cacheSharing && d.withPercentChance(50) {
 		origin.add(`shield: fra`)
 	}
+	addDeadEndpoint(origin)
 	s.mountOrigin("mail", origin, ", access: {public: true}")
 	s.serve(comboResource{path: "/mail/inbox", skipsAccessCheck: true, reads: readsHeader(userHeader),
 		shouldFail: func(r *comboRequest) bool { return r.header.Get(userHeader)+r.header.Get("Authorization") == "" },
@@ -54,6 +61,7 @@ func addFullQueue(d dice, s *comboSite) {
 	if d.withPercentChance(70) {
 		rules += `, fallback: {pages: {503: "` + siteDir(s.round.t, "busy.html", "busy") + `/busy.html"}}`
 	}
+	addDeadEndpoint(origin)
 	s.mountOrigin("busy", origin, rules)
 	s.serve(comboResource{path: "/busy/news", mayOverload: true, respond: sendSlowly},
 		comboResource{path: "/busy/account", mayOverload: true, respond: sendSlowly, header: []string{"Cache-Control", "private"},
