@@ -119,6 +119,7 @@ func TestFailoverMatrix(t *testing.T) {
 		}
 		got := c.play(t)
 		for i := 1; i < playsMax && got.exceeds(limit); i++ {
+			t.Logf("%s: %+v exceeds %+v; playing again", c.name(), got, limit)
 			got = c.play(t)
 		}
 		if got.exceeds(limit) {
