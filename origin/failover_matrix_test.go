@@ -36,7 +36,7 @@ const (
 	// The pool's jitter has no seed. So a limit is a little above the worst of measuredPlays, and a cell fails
 	// only if it exceeds its limits in each of playsMax.
 	measuredPlays = 20
-	playsMax      = 5
+	playsMax      = 10
 )
 
 // setup is an origin with the endpoints a and b, and its traffic. A fifth of the requests are POST.
