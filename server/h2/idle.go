@@ -3,10 +3,15 @@ package h2
 // idle.go closes a connection that has had no stream for its idle timeout.
 
 import (
+	"io"
 	"time"
 
 	"edgecdn/server/gate"
 )
+
+// promptCloseBytesMax is the most that a connection may have carried to be closed without waiting for its
+// client. Clients read that much without sending WINDOW_UPDATE.
+const promptCloseBytesMax = 16 << 10
 
 func (c *conn) isIdle() bool { return len(c.streams) == 0 }
 
@@ -40,6 +45,24 @@ func (c *conn) handleIdleTimeout() {
 		return
 	default:
 		c.engine.stats.IdleCrowded.Add(1)
+		c.awaitsClientClose = c.sentBodyBytes > promptCloseBytesMax
 	}
 	c.terminate(codeNoError, "")
+}
+
+// awaitClientClose sends GOAWAY, closes the write side, and discards the client's frames until it closes too,
+// limits.idle_timeout has passed, or a drain begins. A paused client may have acknowledged bytes that it has not
+// read. It sends WINDOW_UPDATE when it resumes, and gives up the response if that fails.
+func (c *conn) awaitClientClose() {
+	c.flushAll()
+	if c.broken || c.drainStage != drainNone {
+		return
+	}
+	_ = c.nc.SetReadDeadline(c.idleSince.Add(c.listener.Limits().IdleTimeout)) // if this fails, so does the read
+	c.mu.Unlock()
+	defer c.mu.Lock()
+	if half, ok := c.nc.(halfCloser); ok {
+		_ = half.CloseWrite() // likewise
+	}
+	_, _ = io.CopyN(io.Discard, c.nc, lingerBytes) // the connection is closed regardless
 }

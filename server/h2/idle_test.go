@@ -109,3 +109,50 @@ func TestCrowdedNodeWaitsForDelivery(t *testing.T) {
 		})
 	}
 }
+
+// The client's kernel has the whole response, but the client may not have read it.
+func TestCrowdedNodeLetsAPausedClientClose(t *testing.T) {
+	const pause = 22 * time.Second
+	const large, small = promptCloseBytesMax + 1, promptCloseBytesMax
+	nothing := func(*testServer, *rawConn) {}
+	resume := func(_ *testServer, w *rawConn) {
+		w.send(func() error { return w.framer.WriteWindowUpdate(0, large) })
+		_ = w.nc.Close()
+	}
+	drain := func(e *testServer, _ *rawConn) { e.gate.Connections.Drain(false) }
+	for name, tt := range map[string]struct {
+		size int
+		then func(*testServer, *rawConn)
+		want time.Duration
+	}{
+		"resumes":        {large, resume, pause},
+		"stays silent":   {large, nothing, fewConnections.IdleTimeout + lingerTime},
+		"drained":        {large, drain, pause + lingerTime},
+		"small response": {small, nothing, gate.CrowdedIdleTimeout + lingerTime},
+	} {
+		respond := func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(make([]byte, tt.size)) }
+		runInSynctest(t, setup{limits: fewConnections, handler: respond}, func(t *testing.T, e *testServer) {
+			wiretest.Crowd(t, e.gate)
+			ours, theirs := wiretest.Pair()
+			began := time.Now()
+			closedAfter := make(chan time.Duration, 1)
+			e.goroutines.Go(func() {
+				e.plainEngine.ServeConn(theirs, nil)
+				closedAfter <- time.Since(began)
+			})
+			w := newRawConn(t, ours)
+			w.send(func() error { _, err := io.WriteString(ours, http2.ClientPreface); return err })
+			w.send(func() error { return w.framer.WriteSettings() })
+			w.fetch(1, "/")
+			w.wantGoAwayAfter(gate.CrowdedIdleTimeout)
+			if _, err := w.framer.ReadFrame(); err != io.EOF || time.Since(began) != gate.CrowdedIdleTimeout {
+				t.Errorf("%s: %v after %v, want EOF right after GOAWAY", name, err, time.Since(began))
+			}
+			time.Sleep(pause - time.Since(began))
+			tt.then(e, w)
+			if got := <-closedAfter; got != tt.want {
+				t.Errorf("%s: closed after %v, want %v", name, got, tt.want)
+			}
+		})
+	}
+}

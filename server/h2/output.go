@@ -172,6 +172,7 @@ func (c *conn) frameData() {
 		s.data = s.data[n:]
 		s.sendWindow -= int64(n)
 		c.sendWindow -= int64(n)
+		c.sentBodyBytes += int64(n)
 		s.writeMeter.AddBytes(n)
 		c.floodBudgets.grant(floodWindow, n/dataBytesPerGrant*windowUpdatesPerGrant)
 		if len(s.data) == 0 || s.sendWindow <= 0 {
