@@ -25,7 +25,12 @@ const (
 const idleConfig = `server:
   http: ["{http}"]
   https: ["{https}"]
-  limits: {idle_timeout: 10m, connections_per_address: 20000, connections_per_prefix: 20000, handshake_rate_per_prefix: 2000}
+  limits:
+    connections: 20000 # so that the node is not crowded, whatever the machine's default
+    idle_timeout: 10m
+    connections_per_address: 20000
+    connections_per_prefix: 20000
+    handshake_rate_per_prefix: 2000
   access_log: {format: "off"}
 admin: {listen: "{admin}"}
 data: "{data}"

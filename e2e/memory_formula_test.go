@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httptrace"
 	"os"
 	"path"
 	"regexp"
@@ -63,23 +64,26 @@ func (v connProfile) memoryBudget() (bytes int64) {
 
 // With 1 GiB, idle TCP connections reach the default connection limit, and costlier connections run out
 // of memory first. Either way the node refuses further connections, and edge status suggests the
-// remedy.
+// remedy. The clients do not make way on the crowded node, or it would never reach a limit.
 func TestSoakConnectionLimit(t *testing.T) {
 	testlevel.RequireRelease(t)
 	idle1, idle2 := connProfile{"h1s", idlePath}, connProfile{"h2", idlePath}
 	for _, tt := range []struct {
-		name, limit, remedy string
-		visits              []connProfile
+		name, limit, remedy, timeouts string
+		earlyH2                       int64 // idle HTTP/2 connections, which stay only if they precede the crowd
+		visits                        []connProfile
 	}{
-		{"idle TCP", "connections", "raise server.limits.connections", []connProfile{idle1, idle2}},
-		{"idle h3", "memory", "add memory", []connProfile{{"h3", idlePath}}},
-		{"downloads", "memory", "add memory", []connProfile{
+		{"idle TCP", "connections", "raise server.limits.connections", "", connectionsPerGiB / 2, []connProfile{idle1}},
+		{"idle h3", "memory", "add memory", ", stall_timeout: 20m", 0, []connProfile{{"h3", idlePath}}},
+		{"downloads", "memory", "add memory", "", 0, []connProfile{
 			idle1, {"h1s", memoryHitPath}, {"h2", memoryHitPath}, {"h3", memoryHitPath}, {"h1s", diskHitPath}, {"h2", diskHitPath},
 		}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			c := newConnectionLoad(t, newMemoryCgroup(t, 1<<30), "")
-			c.openConnections(connectionsPerGiB+1, tt.visits)
+			c := newConnectionLoad(t, newMemoryCgroup(t, 1<<30), ", header_timeout: 20m"+tt.timeouts)
+			c.holdsIdle = true
+			c.openConnections(tt.earlyH2, []connProfile{idle2})
+			c.openConnections(connectionsPerGiB+1-tt.earlyH2, tt.visits)
 			status := edge(t, "status", "--data", c.node.dataDir)
 			if metricSum(t, c.node, "edge_connections_refused_total", `limit="`+tt.limit+`"`) == 0 || !strings.Contains(status, tt.remedy) {
 				t.Errorf("no connection was refused for %s:\n%s", tt.limit, status)
@@ -143,6 +147,7 @@ type connectionLoad struct {
 	tlsConfig         *tls.Config
 	establishedClient *client // connected before any limit is reached
 	quicTransports    [64]*quic.Transport
+	holdsIdle         bool // see holdIdle
 	readers           sync.WaitGroup
 	budgetBytes       atomic.Int64 // sum of the connections' allowances in the formula
 	refusedRequests   atomic.Int64 // with status 503
@@ -292,7 +297,10 @@ func slowReadPause(ctx context.Context) bool {
 func (c *connectionLoad) openConnection(i int, v connProfile) error {
 	transport := c.transport(i, v.protocol)
 	leave := transport.(interface{ CloseIdleConnections() }).CloseIdleConnections
-	req := c.establishedClient.request(c.t, "GET", v.path, nil).WithContext(c.t.Context())
+	var conn net.Conn
+	trace := &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) { conn = info.Conn }}
+	req := c.establishedClient.request(c.t, "GET", v.path, nil)
+	req = req.WithContext(httptrace.WithClientTrace(c.t.Context(), trace))
 	req.Header.Set("Cookie", "consent="+strings.Repeat("y", 1000))
 	resp, err := transport.RoundTrip(req)
 	if err != nil {
@@ -306,7 +314,11 @@ func (c *connectionLoad) openConnection(i int, v connProfile) error {
 	} else if status := resp.Header.Get("Cache-Status"); resp.StatusCode != 200 || strings.Contains(status, "; hit") == strings.HasSuffix(v.path, "?private") {
 		c.t.Errorf("%v: %s, Cache-Status %q", v, resp.Status, status)
 	}
-	if c.budgetBytes.Add(v.memoryBudget()); v.path == idlePath {
+	c.budgetBytes.Add(v.memoryBudget())
+	if v.path == idlePath && c.holdsIdle {
+		return holdIdle(v.protocol, conn, resp.Body)
+	}
+	if v.path == idlePath {
 		_, err = io.Copy(io.Discard, resp.Body)
 		return err
 	}
@@ -317,6 +329,20 @@ func (c *connectionLoad) openConnection(i int, v connProfile) error {
 		}
 	})
 	return nil
+}
+
+// holdIdle keeps a connection open on a crowded node, where it takes at least the memory of an idle one. An
+// HTTP/1.1 client begins its next request, for which it has header_timeout. An HTTP/3 client leaves its response
+// unread, for which it has stall_timeout. An HTTP/2 client has no such means.
+func holdIdle(protocol string, conn net.Conn, body io.Reader) error {
+	if protocol == "h3" {
+		return nil
+	}
+	_, err := io.Copy(io.Discard, body)
+	if err == nil && protocol == "h1s" {
+		_, err = io.WriteString(conn, "G")
+	}
+	return err
 }
 
 // makeGarbage sends uncacheable requests until the node has run two garbage collections, so that its
@@ -350,6 +376,7 @@ func (c *connectionLoad) checkMemoryFormula() (peak int64) {
 	status := must(os.ReadFile(fmt.Sprintf("/proc/%d/status", c.node.cmd.Process.Pid)))
 	peak = must(strconv.ParseInt(string(regexp.MustCompile(`VmHWM:\s+(\d+)`).FindSubmatch(status)[1]), 10, 64)) << 10
 	formula := baseMemoryBytes + int64(metricSumIn(t, metrics, "edge_store_disk_index_bytes"))*5/4 + c.budgetBytes.Load()
+	formula -= idleConnBytes * int64(metricSumIn(t, metrics, "edge_protocol_events_total", `event="idle_crowded"`, `protocol="h2"`))
 	t.Logf("%v connections, %d requests refused; peak %d MiB, formula %d MiB", metricSumIn(t, metrics, "edge_connections"), c.refusedRequests.Load(), peak>>20, formula>>20)
 	if peak > formula {
 		t.Error("the node took more memory than the formula says")
