@@ -46,7 +46,7 @@ FUZZTIME ?= 10s
 COMMA       = ,
 BENCH_PARTS = $(or $(subst $(COMMA), ,$(ONLY)),$(if $(BENCH),peers,peers release limits))
 # The packages in which a mistake leaks or loses data.
-MUTATE ?= access access/htpasswd access/signedurl cache/cachekey cache/policy cache/purged dictionary measure message origin/files publish/rules purge/forms
+MUTATE ?= request/access request/access/htpasswd request/access/signedurl cache/cachekey cache/policy cache/purged cache/dictionary request/measure request/message origin/files publish/rules purge/forms
 
 .DEFAULT_GOAL := help
 .PHONY: help build dist package image release install run quick test test-full test-release search bench check setup mutate clean

@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"time"
 
-	"edgecdn/view"
+	"edgecdn/admin/view"
 )
 
 // Status is the response to GET /v1/status.

@@ -12,7 +12,7 @@ import (
 	"strconv"
 	"strings"
 
-	"edgecdn/certs"
+	"edgecdn/server/certs"
 )
 
 // Certificates is implemented by *certs.Manager.

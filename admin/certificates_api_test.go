@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"edgecdn/certs"
+	"edgecdn/server/certs"
 )
 
 type certificatesFake struct {

@@ -16,12 +16,12 @@ import (
 	"testing"
 	"time"
 
+	"edgecdn/admin/view"
+	"edgecdn/cache/preload"
 	"edgecdn/cache/purged"
 	"edgecdn/dnsgeo"
-	"edgecdn/preload"
 	"edgecdn/publish"
 	"edgecdn/purge"
-	"edgecdn/view"
 )
 
 // fakeNode holds the node state behind Sources, for tests to set and inspect.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"edgecdn/history"
+	"edgecdn/admin/history"
 	"edgecdn/purge"
 )
 

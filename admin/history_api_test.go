@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"edgecdn/history"
-	"edgecdn/view"
+	"edgecdn/admin/history"
+	"edgecdn/admin/view"
 )
 
 func testHistory(dir string, v *view.View) func() *history.History {

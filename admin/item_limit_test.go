@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"edgecdn/preload"
+	"edgecdn/cache/preload"
 	"edgecdn/purge"
 )
 

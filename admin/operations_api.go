@@ -14,9 +14,9 @@ import (
 	"strings"
 	"time"
 
-	"edgecdn/history"
-	"edgecdn/measure"
-	"edgecdn/view"
+	"edgecdn/admin/history"
+	"edgecdn/admin/view"
+	"edgecdn/request/measure"
 )
 
 const (

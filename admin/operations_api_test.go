@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"edgecdn/cluster"
-	"edgecdn/measure"
+	"edgecdn/request/measure"
 )
 
 func testOperations(file string) *Operations {

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"edgecdn/preload"
+	"edgecdn/cache/preload"
 )
 
 const (

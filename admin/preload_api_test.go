@@ -8,9 +8,9 @@ import (
 	"testing/synctest"
 
 	"edgecdn/cache"
-	"edgecdn/message"
-	"edgecdn/preload"
-	"edgecdn/route"
+	"edgecdn/cache/preload"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 // refusingCache stores nothing.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"edgecdn/view"
+	"edgecdn/admin/view"
 )
 
 func TestProbe(t *testing.T) {

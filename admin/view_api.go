@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
-	"edgecdn/measure"
-	"edgecdn/view"
+	"edgecdn/admin/view"
+	"edgecdn/request/measure"
 )
 
 const (

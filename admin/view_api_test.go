@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"edgecdn/view"
+	"edgecdn/admin/view"
 )
 
 // testView returns the view of a single node that has recorded one request.

@@ -10,9 +10,9 @@ import (
 
 	"edgecdn/cache/cachetest"
 	"edgecdn/cache/store"
-	"edgecdn/message"
-	"edgecdn/proxy"
-	"edgecdn/route"
+	"edgecdn/origin/proxy"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 // browserFields are the request headers of a typical browser.

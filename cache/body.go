@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"edgecdn/cache/store"
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 const (

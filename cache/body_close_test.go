@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // bodyTracker counts the origin's response bodies that are still open. Each would hold a connection.

@@ -16,8 +16,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 // originResponse returns an origin response with this body; fields are name, value, ...

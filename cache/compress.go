@@ -16,8 +16,8 @@ import (
 	"edgecdn/cache/compress"
 	"edgecdn/cache/policy"
 	"edgecdn/cache/store"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 // appendCompressedKey appends to a response's key the suffix that identifies its compressed copy.

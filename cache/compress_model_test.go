@@ -16,8 +16,8 @@ import (
 
 	"edgecdn/cache/compress"
 	"edgecdn/internal/testseed"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 // resourceVersion is one version of a resource.

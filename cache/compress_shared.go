@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"edgecdn/cache/policy"
-	"edgecdn/route"
+	"edgecdn/request/route"
 )
 
 // sharedCompressionMax is the largest body that is compressed once for a fill's clients.

@@ -9,7 +9,7 @@ import (
 	"testing/iotest"
 	"time"
 
-	"edgecdn/route"
+	"edgecdn/request/route"
 )
 
 // The origin pauses in a synctest bubble, so that all clients wait for one fill.

@@ -10,8 +10,8 @@ import (
 	"edgecdn/cache/compress"
 	"edgecdn/cache/policy"
 	"edgecdn/cache/store"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 var errResponseGone = errors.New("cache: the response has been replaced or removed")

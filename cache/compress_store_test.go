@@ -18,8 +18,8 @@ import (
 	"edgecdn/cache/compress"
 	"edgecdn/cache/store"
 	"edgecdn/internal/machine"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 // compressibleText returns n compressible bytes, different for each seed.

@@ -16,9 +16,9 @@ import (
 
 	"edgecdn/cache/cachetest"
 	"edgecdn/cache/compress"
-	"edgecdn/message"
-	"edgecdn/proxy"
-	"edgecdn/route"
+	"edgecdn/origin/proxy"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 func acceptEncoding(coding string) message.Field {

@@ -18,7 +18,7 @@ import (
 	"edgecdn/cache/cachekey"
 	"edgecdn/cache/policy"
 	"edgecdn/internal/reason"
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 const pageWithStaleWindow = "200\nCache-Control: max-age=1, stale-if-error=3600\n"

@@ -14,7 +14,7 @@ import (
 	"edgecdn/cache/policy"
 	"edgecdn/internal/buffers"
 	"edgecdn/internal/reason"
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // concurrentDecompressionsMax limits the bodies that are decompressed concurrently. Further requests go

@@ -2,7 +2,7 @@ package cache
 
 import (
 	"edgecdn/cache/policy"
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // Dictionaries implements dictionary compression (RFC 9842). Only routes with Dictionary use it.

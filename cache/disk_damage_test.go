@@ -16,7 +16,7 @@ import (
 
 	"edgecdn/cache/store"
 	"edgecdn/internal/unit"
-	"edgecdn/route"
+	"edgecdn/request/route"
 )
 
 // Disk corruption aborts at most one response and never sends a wrong byte. The next request refetches.

@@ -13,8 +13,8 @@ import (
 
 	"edgecdn/cache/purged"
 	"edgecdn/internal/testlevel"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 // Explain predicts a hit if and only if the next request is a hit, after any sequence of fetches,

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"edgecdn/cache/purged"
-	"edgecdn/route"
+	"edgecdn/request/route"
 )
 
 // A fetch that began before the fence cannot be joined, and its response is not reused, even after a

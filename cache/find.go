@@ -10,7 +10,7 @@ import (
 	"edgecdn/cache/purged"
 	"edgecdn/cache/store"
 	"edgecdn/internal/reason"
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // lookupResult is the result of a store lookup.

@@ -13,7 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // Followers are served from a fill: HEAD and 304 when the header arrives, a range when its bytes do.

@@ -14,11 +14,11 @@ import (
 
 	"edgecdn/cache/cachekey"
 	"edgecdn/cache/compress"
+	"edgecdn/cache/graphql"
 	"edgecdn/cache/policy"
-	"edgecdn/graphql"
 	"edgecdn/internal/reason"
-	"edgecdn/message"
-	"edgecdn/proxy"
+	"edgecdn/origin/proxy"
+	"edgecdn/request/message"
 )
 
 const (

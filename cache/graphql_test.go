@@ -15,9 +15,9 @@ import (
 
 	"edgecdn/cache/cachetest"
 	"edgecdn/cache/purged"
-	"edgecdn/message"
-	"edgecdn/proxy"
-	"edgecdn/route"
+	"edgecdn/origin/proxy"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 const postResult = `{"data":{"a":{"__typename":"Post"}}}`

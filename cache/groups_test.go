@@ -13,8 +13,8 @@ import (
 	"edgecdn/cache/cachekey"
 	"edgecdn/cache/policy"
 	"edgecdn/cache/purged"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 func TestTooManyGroupsAreNotStored(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 // growingOrigin takes a second to respond to a range, with an unknown size. Other requests get body.

@@ -15,8 +15,8 @@ import (
 	"edgecdn/cache/cachekey"
 	"edgecdn/cache/policy"
 	"edgecdn/internal/reason"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 var sessionCookie = message.Field{"cookie", "session=ann"}

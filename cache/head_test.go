@@ -13,7 +13,7 @@ import (
 
 	"edgecdn/cache/store"
 	"edgecdn/internal/buffers"
-	"edgecdn/route"
+	"edgecdn/request/route"
 )
 
 // A HEAD miss gets the header of a GET without waiting for the body, which is then stored.

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"edgecdn/cache/store"
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // heapPerObjectMax is the heap budget for the index entry, key and header of a 1 kB object. The first

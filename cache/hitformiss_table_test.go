@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"edgecdn/internal/reason"
-	"edgecdn/route"
+	"edgecdn/request/route"
 )
 
 func TestCountsDisplacedMarks(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"edgecdn/cache/purged"
-	"edgecdn/route"
+	"edgecdn/request/route"
 )
 
 // A slow fetch keeps later purges in the table and in the log, but only while both have space.

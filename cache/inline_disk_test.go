@@ -11,8 +11,8 @@ import (
 	"testing/synctest"
 
 	"edgecdn/cache/store"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 // diskFixture holds more variants than fit into memory. Each has its own body.

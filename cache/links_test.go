@@ -7,7 +7,7 @@ import (
 
 	"edgecdn/cache/cachekey"
 	"edgecdn/internal/reason"
-	"edgecdn/route"
+	"edgecdn/request/route"
 )
 
 const fileWithGuessedTTL = "200\nLast-Modified: {date-10h}\n\ninvoice"

@@ -7,9 +7,9 @@ import (
 
 	"edgecdn/cache/cachetest"
 	"edgecdn/cache/store"
-	"edgecdn/message"
-	"edgecdn/proxy"
-	"edgecdn/route"
+	"edgecdn/origin/proxy"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 // newWarmFixture returns a fixture that runs in real time, and a request that is a hit. The body has 20

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"edgecdn/route"
+	"edgecdn/request/route"
 )
 
 func TestLongLivedNextJSPageCausesOneWarning(t *testing.T) {

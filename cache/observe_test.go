@@ -6,8 +6,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 func TestFailedRefreshesAreObserved(t *testing.T) {

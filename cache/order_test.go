@@ -12,8 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 func (b *fixture) setOrigin(handler originFunc) {

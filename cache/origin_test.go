@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"edgecdn/cache/policy"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 // This file implements the parts of RFC 9110 that the test origins need, independently of package

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // An oversized key or header is passed through without an error.

@@ -11,8 +11,8 @@ import (
 
 	"edgecdn/cache/cachekey"
 	"edgecdn/cache/policy"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 // peerBypassTime is how long fetches bypass other nodes after an invalidation.

@@ -12,8 +12,8 @@ import (
 
 	"edgecdn/cache/policy"
 	"edgecdn/internal/reason"
-	"edgecdn/message"
-	"edgecdn/proxy"
+	"edgecdn/origin/proxy"
+	"edgecdn/request/message"
 )
 
 // pathHistory has a state for each path, whatever the query, and for each directory. The state is

@@ -10,8 +10,8 @@ import (
 
 	"edgecdn/cache/policy"
 	"edgecdn/internal/reason"
-	"edgecdn/message"
-	"edgecdn/proxy"
+	"edgecdn/origin/proxy"
+	"edgecdn/request/message"
 )
 
 // resumableBody is a body from another node that can be resumed from the origin. It requires a strong

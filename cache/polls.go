@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"edgecdn/internal/reason"
-	"edgecdn/message"
-	"edgecdn/proxy"
+	"edgecdn/origin/proxy"
+	"edgecdn/request/message"
 )
 
 // publicPollTime is how long polls fetch a URL for the store after a storable response. It must exceed their interval.

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 func TestCountsDisplacedPublicPolls(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"edgecdn/cache/policy"
 	"edgecdn/cache/store"
 	"edgecdn/internal/target"
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // beginPost registers a POST as in flight before it is sent, or returns nil if its response cannot be

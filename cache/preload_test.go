@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"edgecdn/cache/store"
-	"edgecdn/route"
+	"edgecdn/request/route"
 )
 
 // All steps use the same URL, so each also checks that the previous step left no state that affects it.

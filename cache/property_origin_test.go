@@ -16,7 +16,7 @@ import (
 	"sync"
 	"time"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 const propertyTargets = 6

@@ -21,8 +21,8 @@ import (
 	"edgecdn/cache/policy"
 	"edgecdn/internal/testlevel"
 	"edgecdn/internal/testseed"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 const (

@@ -3,8 +3,8 @@ package cache
 import (
 	"edgecdn/cache/policy"
 	"edgecdn/cache/store"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 // isSmallPublishedFile reports whether a body of this length is a published file that fits in memory.

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"edgecdn/route"
+	"edgecdn/request/route"
 )
 
 // The compressed copy of a published file is reused by later versions of the same site, but not by

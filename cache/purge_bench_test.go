@@ -8,8 +8,8 @@ import (
 	"edgecdn/cache/cachekey"
 	"edgecdn/cache/purged"
 	"edgecdn/cache/store"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 // newPurgeFixture returns a fixture with n responses of one host in memory, and a request for each.

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"edgecdn/cache/purged"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 // useNumberedOrigin makes the origin respond after a second, with the request's number as the body.

@@ -21,8 +21,8 @@ import (
 	"edgecdn/cache/store"
 	"edgecdn/internal/testlevel"
 	"edgecdn/internal/testseed"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 // asset is the origin's resource for a host and target.

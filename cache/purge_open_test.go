@@ -9,7 +9,7 @@ import (
 
 	"edgecdn/cache/purged"
 	"edgecdn/cache/store"
-	"edgecdn/route"
+	"edgecdn/request/route"
 )
 
 // openHookStore is a store that calls afterOpen once, after the next Open.

@@ -7,7 +7,7 @@ import (
 
 	"edgecdn/cache/purged"
 	"edgecdn/cache/store"
-	"edgecdn/route"
+	"edgecdn/request/route"
 )
 
 // slowOpenStore simulates a slow disk read: it calls duringOpen once, between opening an object and

@@ -12,8 +12,8 @@ import (
 
 	"edgecdn/cache/cachekey"
 	"edgecdn/cache/purged"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 // A Lookup that begins after a purge has returned never finds a matching response, even during

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"edgecdn/route"
+	"edgecdn/request/route"
 )
 
 func TestQueryMethodInvalidatesNothing(t *testing.T) {

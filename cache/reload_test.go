@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 func TestReloadsCannotFloodTheOrigin(t *testing.T) {

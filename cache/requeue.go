@@ -9,7 +9,7 @@ import (
 	"edgecdn/cache/policy"
 	"edgecdn/internal/reason"
 	"edgecdn/internal/ticket"
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // failOrRequeue serves a request whose fill has failed, or lets it queue once more. found is the

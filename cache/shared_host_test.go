@@ -7,8 +7,8 @@ import (
 
 	"edgecdn/cache/cachekey"
 	"edgecdn/cache/purged"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 // After key.host is set to false, responses stored earlier are not shared, because a purge of another

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"edgecdn/cache/policy"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 // Downloading a large file takes one origin request, even if the client is slow.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"edgecdn/cache/purged"
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 func TestPurgeBeforeTheFirstHeaderSetsNoMark(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 var memberCookie = message.Field{"cookie", "session=alice"}

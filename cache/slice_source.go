@@ -15,7 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 const (

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"edgecdn/cache/purged"
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // pausedClient is a client that pauses after the first bytes of a range.

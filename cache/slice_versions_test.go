@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 const weakETag = `W/"v1"`

@@ -18,8 +18,8 @@ import (
 
 	"edgecdn/cache/policy"
 	"edgecdn/internal/testseed"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 // rangeOrigin is an origin with range support. Its body has size bytes, each determined by its offset

@@ -51,9 +51,9 @@ import (
 
 	"edgecdn/cache/cachetest"
 	"edgecdn/cache/store"
-	"edgecdn/message"
-	"edgecdn/proxy"
-	"edgecdn/route"
+	"edgecdn/origin/proxy"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 func TestStories(t *testing.T) {

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"edgecdn/cache/store"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 // contentOrigin serves body with net/http's own ranges and conditions.

@@ -6,7 +6,7 @@ import (
 	"edgecdn/cache/cachekey"
 	"edgecdn/cache/policy"
 	"edgecdn/cache/store"
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // chooseKey sets the key to store p under. If p has Vary, it writes the marker and registers the fill under

@@ -15,7 +15,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"edgecdn/internal/unit"
-	"edgecdn/route"
+	"edgecdn/request/route"
 )
 
 const (

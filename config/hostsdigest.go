@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"edgecdn/route"
+	"edgecdn/request/route"
 )
 
 // HostsDigest identifies the hosts section, for comparison between nodes. It covers

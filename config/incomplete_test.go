@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"edgecdn/route"
+	"edgecdn/request/route"
 )
 
 func TestIncompleteFileIsNotLoaded(t *testing.T) {

@@ -12,9 +12,9 @@ import (
 
 	"edgecdn/dnsgeo"
 	"edgecdn/origin"
-	"edgecdn/pool"
-	"edgecdn/route"
-	"edgecdn/stream"
+	"edgecdn/origin/pool"
+	"edgecdn/request/route"
+	"edgecdn/server/stream"
 )
 
 // block pairs a configuration struct with the same struct holding only defaults.

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"edgecdn/origin"
-	"edgecdn/route"
+	"edgecdn/request/route"
 )
 
 // hostFeatures records the features that any policy of a host enables. Settings are inherited, so a

@@ -21,7 +21,7 @@ import (
 
 	"edgecdn/dnsgeo"
 	"edgecdn/internal/textfiletest"
-	"edgecdn/route"
+	"edgecdn/request/route"
 )
 
 // baseConfig returns a valid configuration with extra appended.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"edgecdn/route"
+	"edgecdn/request/route"
 )
 
 // manySites returns a file in which each host has three rules and its own origin, named by originPrefix

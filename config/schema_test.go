@@ -23,7 +23,7 @@ import (
 const schemaFile = "edge.schema.json"
 
 // commentDirs are the directories of the packages that declare configuration types.
-var commentDirs = []string{".", "../certs", "../server", "../server/gate", "../admin", "../cluster", "../cache/store", "../origin", "../route", "../access/signedurl", "../dnsgeo", "../pool", "../notify", "../publish", "../stream"}
+var commentDirs = []string{".", "../server/certs", "../server", "../server/gate", "../admin", "../cluster", "../cache/store", "../origin", "../request/route", "../request/access/signedurl", "../dnsgeo", "../origin/pool", "../admin/notify", "../publish", "../server/stream"}
 
 // reflector returns a schema reflector with the doc comments of commentDirs.
 func reflector(t *testing.T) *jsonschema.Reflector {

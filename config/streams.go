@@ -10,7 +10,7 @@ import (
 	"strconv"
 
 	"edgecdn/internal/listen"
-	"edgecdn/stream"
+	"edgecdn/server/stream"
 )
 
 const streamsMax = 1000

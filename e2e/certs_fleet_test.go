@@ -14,7 +14,7 @@ import (
 
 	"github.com/miekg/dns"
 
-	"edgecdn/certs"
+	"edgecdn/server/certs"
 )
 
 // certFleet is a cluster whose nodes have the same ports on different loopback addresses. Its DNS

@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"edgecdn/admin"
-	"edgecdn/view"
+	"edgecdn/admin/view"
 )
 
 const checkSecrets = "check 6 (no signature or other customer's data in output)"

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"edgecdn/admin"
-	"edgecdn/history"
+	"edgecdn/admin/history"
 )
 
 const hostileAgent = "<img/src=x/onerror=alert(1)>\t\u009b2J\u202e"

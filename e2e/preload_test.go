@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"edgecdn/preload"
+	"edgecdn/cache/preload"
 )
 
 // preloadOrigin serves a sitemap of 30 pages, and a playlist whose only segment is large enough to be

@@ -5,9 +5,9 @@ package node
 import (
 	"sync"
 
+	"edgecdn/admin/view"
 	"edgecdn/config"
-	"edgecdn/route"
-	"edgecdn/view"
+	"edgecdn/request/route"
 )
 
 // bypassLinesMax limits the cached results. At the limit the cache is cleared.

@@ -4,9 +4,9 @@ import (
 	"strings"
 	"testing"
 
+	"edgecdn/admin/view"
 	"edgecdn/config"
-	"edgecdn/route"
-	"edgecdn/view"
+	"edgecdn/request/route"
 )
 
 func TestBypassLine(t *testing.T) {

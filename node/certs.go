@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"edgecdn/admin"
-	"edgecdn/certs"
+	"edgecdn/admin/view"
 	"edgecdn/config"
-	"edgecdn/view"
+	"edgecdn/server/certs"
 )
 
 // newCerts creates the certificate manager. The server does not exist yet.

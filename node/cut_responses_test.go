@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"edgecdn/view"
+	"edgecdn/admin/view"
 )
 
 // loggedRequest waits until edge logs lists the request for a path.

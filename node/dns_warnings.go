@@ -9,10 +9,10 @@ import (
 	"slices"
 	"time"
 
+	"edgecdn/admin/view"
 	"edgecdn/cluster"
 	"edgecdn/config"
 	"edgecdn/dnsgeo"
-	"edgecdn/view"
 )
 
 // dnsProblems lists the reasons why this node's DNS may not send clients to their nearest PoP.

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"edgecdn/view"
+	"edgecdn/admin/view"
 )
 
 func startRemoteExample(t *testing.T, name string) *ruleSite {

@@ -8,13 +8,13 @@ import (
 	"slices"
 	"strings"
 
+	"edgecdn/admin/view"
 	"edgecdn/cache"
 	"edgecdn/config"
 	"edgecdn/internal/reason"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 	"edgecdn/server/gate"
-	"edgecdn/view"
 )
 
 var actionTexts = map[cache.Action]string{

@@ -6,9 +6,9 @@ import (
 	"path/filepath"
 	"time"
 
+	"edgecdn/admin/history"
+	"edgecdn/admin/view"
 	"edgecdn/config"
-	"edgecdn/history"
-	"edgecdn/view"
 )
 
 func (n *node) openHistory(cfg *config.Config) {

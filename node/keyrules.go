@@ -18,7 +18,7 @@ import (
 
 	"edgecdn/internal/durable"
 	"edgecdn/purge"
-	"edgecdn/route"
+	"edgecdn/request/route"
 )
 
 const (

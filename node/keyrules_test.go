@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"edgecdn/config"
-	"edgecdn/route"
+	"edgecdn/request/route"
 )
 
 // keyRulesNode is an in-process node that tests can reload or restart with different cache key rules.

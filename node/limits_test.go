@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"edgecdn/admin"
+	"edgecdn/admin/view"
 	"edgecdn/cache/store"
 	"edgecdn/config"
-	"edgecdn/view"
 )
 
 // hasKey reports whether a configuration type has the key with this path.

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"edgecdn/view"
+	"edgecdn/admin/view"
 )
 
 const coverageCheckInterval = 15 * time.Second

@@ -8,7 +8,7 @@ import (
 	"edgecdn/cache/purged"
 	"edgecdn/cache/store"
 	"edgecdn/origin"
-	"edgecdn/proxy"
+	"edgecdn/origin/proxy"
 )
 
 // Help texts of the metrics that both store tiers share.

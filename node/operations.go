@@ -8,12 +8,12 @@ import (
 	"path/filepath"
 
 	"edgecdn/admin"
+	"edgecdn/admin/notify"
+	"edgecdn/admin/view"
 	"edgecdn/cluster"
 	"edgecdn/config"
-	"edgecdn/measure"
-	"edgecdn/notify"
-	"edgecdn/route"
-	"edgecdn/view"
+	"edgecdn/request/measure"
+	"edgecdn/request/route"
 )
 
 // openOperations runs after the cluster and the view are open.

@@ -8,7 +8,7 @@ import (
 
 	"edgecdn/admin"
 	"edgecdn/origin"
-	"edgecdn/pool"
+	"edgecdn/origin/pool"
 )
 
 func TestOriginState(t *testing.T) {

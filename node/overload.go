@@ -5,8 +5,8 @@ package node
 import (
 	"fmt"
 
-	"edgecdn/pool"
-	"edgecdn/view"
+	"edgecdn/admin/view"
+	"edgecdn/origin/pool"
 )
 
 const (

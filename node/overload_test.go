@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"edgecdn/pool"
+	"edgecdn/origin/pool"
 )
 
 func TestOverloadProblemsNameTheRemedy(t *testing.T) {

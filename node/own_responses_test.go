@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"edgecdn/measure"
+	"edgecdn/request/measure"
 )
 
 func TestOwnResponsesGetCORSAndSecurityHeaders(t *testing.T) {

@@ -7,8 +7,8 @@ import (
 	"net/netip"
 
 	"edgecdn/admin"
-	"edgecdn/message"
-	"edgecdn/view"
+	"edgecdn/admin/view"
+	"edgecdn/request/message"
 )
 
 // probeBytesMax is how much of a body a probe reads.

@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"edgecdn/admin"
-	"edgecdn/certs"
+	"edgecdn/admin/view"
 	"edgecdn/cluster"
-	"edgecdn/pool"
+	"edgecdn/origin/pool"
 	"edgecdn/server"
-	"edgecdn/view"
+	"edgecdn/server/certs"
 )
 
 func wantProblems(t *testing.T, problems []view.Problem, want ...string) {

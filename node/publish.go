@@ -10,11 +10,11 @@ import (
 	"strings"
 	"time"
 
+	"edgecdn/admin/view"
 	"edgecdn/cluster"
 	"edgecdn/config"
 	"edgecdn/publish"
-	"edgecdn/route"
-	"edgecdn/view"
+	"edgecdn/request/route"
 )
 
 // openSites reads the published sites. The cluster is open but does not run yet.

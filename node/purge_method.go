@@ -14,9 +14,9 @@ import (
 
 	"edgecdn/admin"
 	"edgecdn/internal/authority"
-	"edgecdn/message"
 	"edgecdn/purge/forms"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 // allowsBareRequest implements gate.Hooks.AllowsBareRequest. Only purges need the header and URL of the

@@ -13,8 +13,8 @@ import (
 
 	"edgecdn/admin"
 	"edgecdn/config"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 const methodPurge = "PURGE"

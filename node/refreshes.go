@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"edgecdn/message"
-	"edgecdn/view"
+	"edgecdn/admin/view"
+	"edgecdn/request/message"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	wire "edgecdn/internal/h1"
-	"edgecdn/message"
+	"edgecdn/request/message"
 	"edgecdn/server/gate"
 	"edgecdn/server/wiretest"
 )

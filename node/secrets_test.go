@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 	"edgecdn/server/gate"
 	"edgecdn/server/wiretest"
 )

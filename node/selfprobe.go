@@ -20,7 +20,7 @@ import (
 	"github.com/quic-go/quic-go/http3"
 
 	"edgecdn/cluster"
-	"edgecdn/route"
+	"edgecdn/request/route"
 )
 
 const (

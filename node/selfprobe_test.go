@@ -12,7 +12,7 @@ import (
 
 	"github.com/quic-go/quic-go/http3"
 
-	"edgecdn/route"
+	"edgecdn/request/route"
 )
 
 func TestProbeH3(t *testing.T) {

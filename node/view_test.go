@@ -5,10 +5,10 @@ import (
 	"testing"
 	"time"
 
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/admin/view"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 	"edgecdn/server/gate"
-	"edgecdn/view"
 )
 
 // newHitObserver returns a function that records a hit. If follow is not 0, a live tail is watching.

@@ -12,7 +12,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	wire "edgecdn/internal/h1"
-	client "edgecdn/message"
+	client "edgecdn/request/message"
 
 	"edgecdn/internal/ticket"
 )

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"edgecdn/pool"
+	"edgecdn/origin/pool"
 )
 
 // With hash: client, each client always gets the same endpoint. By default, each URL does.

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"edgecdn/internal/unit"
-	"edgecdn/pool"
+	"edgecdn/origin/pool"
 )
 
 // backend is a test server that counts requests and has a replaceable handler.

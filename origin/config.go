@@ -10,7 +10,7 @@ import (
 
 	"edgecdn/internal/listen"
 	"edgecdn/internal/proxyproto"
-	"edgecdn/pool"
+	"edgecdn/origin/pool"
 )
 
 // Config is one origin.

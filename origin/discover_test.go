@@ -11,7 +11,7 @@ import (
 
 	"github.com/miekg/dns"
 
-	"edgecdn/pool"
+	"edgecdn/origin/pool"
 )
 
 // When DNS reports a new address, requests move to it, and a download from the old address still

@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"edgecdn/relay"
+	"edgecdn/request/relay"
 )
 
 // Values of Config.Protocol.

@@ -15,7 +15,7 @@ import (
 	"syscall"
 	"time"
 
-	"edgecdn/pool"
+	"edgecdn/origin/pool"
 )
 
 // Kind is a Proxy-Status error type (RFC 9209 2.3). It is the same in responses,

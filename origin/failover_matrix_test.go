@@ -17,10 +17,10 @@ import (
 	"time"
 
 	"edgecdn/internal/listen"
-	"edgecdn/message"
 	"edgecdn/origin"
-	"edgecdn/pool"
-	"edgecdn/route"
+	"edgecdn/origin/pool"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 var update = flag.Bool("update", false, "measure the failover matrix, and rewrite "+limitsFile)

@@ -23,9 +23,9 @@ import (
 	"go.uber.org/goleak"
 
 	"edgecdn/cmd/origin/script"
-	client "edgecdn/message"
-	"edgecdn/pool"
-	"edgecdn/route"
+	"edgecdn/origin/pool"
+	client "edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

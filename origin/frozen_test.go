@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"edgecdn/internal/listen"
-	client "edgecdn/message"
-	"edgecdn/pool"
+	"edgecdn/origin/pool"
+	client "edgecdn/request/message"
 )
 
 // pipeNetwork connects to handlers by address, in memory, so that a test can run in simulated time.

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"edgecdn/relay"
+	"edgecdn/request/relay"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 
 	"edgecdn/origin/files"
 	"edgecdn/publish"
-	"edgecdn/route"
+	"edgecdn/request/route"
 )
 
 // Layouts returns how each of the origins, and the built-in one, maps paths to content.

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"edgecdn/cmd/origin/script"
-	"edgecdn/pool"
+	"edgecdn/origin/pool"
 )
 
 func TestConnectionExpiresBeforeTheOriginClosesIt(t *testing.T) {

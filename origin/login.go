@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	client "edgecdn/message"
+	client "edgecdn/request/message"
 )
 
 // pinnedIdleTimeout limits how long a pinned connection stays idle. No other client can use it, and

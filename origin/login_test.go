@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	client "edgecdn/message"
+	client "edgecdn/request/message"
 )
 
 // connectionAuthOrigin starts an origin that authenticates connections, in two steps with NTLM or in

@@ -20,7 +20,7 @@ import (
 	"time"
 
 	"edgecdn/cmd/origin/script"
-	"edgecdn/pool"
+	"edgecdn/origin/pool"
 )
 
 func TestConnectionsAreLimitedAndReused(t *testing.T) {

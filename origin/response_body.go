@@ -8,7 +8,7 @@ import (
 	"io"
 	"net/http"
 
-	"edgecdn/pool"
+	"edgecdn/origin/pool"
 )
 
 // wrapBody makes the response body release the attempt's lease. Without a body, it does so at once.

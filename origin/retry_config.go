@@ -14,7 +14,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"edgecdn/internal/unit"
-	"edgecdn/pool"
+	"edgecdn/origin/pool"
 )
 
 // Retries configures how requests are retried when an endpoint fails.

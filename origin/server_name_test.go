@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"edgecdn/pool"
+	"edgecdn/origin/pool"
 )
 
 // virtualHosts starts an origin for *.example.com. It responds with the name in SNI, and with 421 if

@@ -13,7 +13,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"edgecdn/pool"
+	"edgecdn/origin/pool"
 )
 
 // sessionParameter is appended to a session's URL, followed by an endpoint's tag.

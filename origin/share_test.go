@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"edgecdn/pool"
+	"edgecdn/origin/pool"
 )
 
 func TestSlowUploadsLeaveASlot(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"edgecdn/cache/policy"
-	"edgecdn/route"
+	"edgecdn/request/route"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"edgecdn/relay"
+	"edgecdn/request/relay"
 )
 
 const (

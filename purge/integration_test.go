@@ -25,9 +25,9 @@ import (
 	"edgecdn/internal/testlevel"
 	"edgecdn/internal/testseed"
 	"edgecdn/internal/unit"
-	httpmessage "edgecdn/message"
-	"edgecdn/proxy"
-	"edgecdn/route"
+	"edgecdn/origin/proxy"
+	httpmessage "edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 // realOrigin responds with the sequence number of the fetch, and with cache tags derived from the path.

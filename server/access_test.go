@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"edgecdn/cache"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 // Rate-limited and denied requests are refused before the cache lookup.

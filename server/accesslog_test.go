@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"testing"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // waitForLogLines waits until the file has at least n JSON lines, and returns them.

@@ -6,8 +6,8 @@ import (
 	"crypto/tls"
 	"strings"
 
-	"edgecdn/certs"
 	"edgecdn/internal/authority"
+	"edgecdn/server/certs"
 	"edgecdn/server/gate"
 )
 

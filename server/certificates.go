@@ -17,9 +17,9 @@ import (
 	"strings"
 	"time"
 
-	"edgecdn/certs"
 	"edgecdn/internal/filechange"
 	"edgecdn/internal/pemfile"
+	"edgecdn/server/certs"
 )
 
 // A certificate that edge does not renew is logged as expiring once it has less than a third of its

@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"testing"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // An NTLM login belongs to the number, so a connection must keep it and share it with no other.

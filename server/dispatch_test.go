@@ -9,10 +9,10 @@ import (
 	"strings"
 	"testing"
 
-	"edgecdn/access"
 	"edgecdn/cache"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/access"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 // echo responds with the request's method, host and target, and whether it has a body.

@@ -8,9 +8,9 @@ import (
 	"net/netip"
 	"time"
 
-	"edgecdn/access"
 	"edgecdn/internal/listen"
-	"edgecdn/route"
+	"edgecdn/request/access"
+	"edgecdn/request/route"
 )
 
 const (

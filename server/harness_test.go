@@ -25,8 +25,8 @@ import (
 	"go.uber.org/goleak"
 
 	"edgecdn/cache"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 	"edgecdn/server/wiretest"
 )
 

@@ -15,8 +15,8 @@ import (
 	"edgecdn/cache"
 	"edgecdn/cache/cachetest"
 	"edgecdn/cache/store"
-	"edgecdn/message"
-	"edgecdn/proxy"
+	"edgecdn/origin/proxy"
+	"edgecdn/request/message"
 )
 
 // origin produces responses without a network.

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"edgecdn/cache"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 func TestHSTS(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 
 	"github.com/quic-go/quic-go"
 
-	"edgecdn/route"
+	"edgecdn/request/route"
 	"edgecdn/server/gate"
 )
 

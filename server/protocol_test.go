@@ -15,7 +15,7 @@ import (
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 func (e *edge) quicEngine() *quicEngine {

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"edgecdn/internal/proxyproto"
-	"edgecdn/route"
+	"edgecdn/request/route"
 	"edgecdn/server/gate"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 func TestServesEveryProtocol(t *testing.T) {

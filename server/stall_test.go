@@ -19,7 +19,7 @@ import (
 	"github.com/quic-go/quic-go"
 	"github.com/quic-go/quic-go/http3"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 	"edgecdn/server/wiretest"
 )
 

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // An aborted response must never appear complete.

@@ -6,8 +6,8 @@ import (
 
 	"edgecdn/internal/glob"
 	"edgecdn/internal/target"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 type cookie struct{ name, value string }

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 func TestOtherSpellingsOfKeyCookiesSplitTheKey(t *testing.T) {

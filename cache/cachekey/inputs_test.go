@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"edgecdn/cache/compress"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 // keyed returns a request to b.test, the second name of its host. Each header is "name: value".

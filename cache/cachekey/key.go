@@ -12,8 +12,8 @@ import (
 	"strings"
 
 	"edgecdn/internal/target"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 // targetBytesMax is the length of the longest cacheable target.

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // PreferredValue returns "" or a listed value that the header contains in some form.

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"edgecdn/internal/target"
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // IsSignedLink reports whether r's key has a parameter with a signature or an expiry.

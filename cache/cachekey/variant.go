@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"edgecdn/cache/compress"
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // AppendVariant extends a primary key with the Vary marker's salt and r's values of the named headers.

@@ -7,7 +7,7 @@ import (
 	"net/textproto"
 	"strings"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // Origin adapts a function to proxy.Origin. The function receives a net/http request with the target in

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"edgecdn/route"
+	"edgecdn/request/route"
 )
 
 func TestRecentJobs(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"edgecdn/internal/buffers"
-	"edgecdn/route"
+	"edgecdn/request/route"
 )
 
 const (

@@ -8,8 +8,8 @@ import (
 	"cmp"
 	"strings"
 
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 const etagInfix = "-edge-"

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"testing"
 
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 func TestCodingWeights(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"edgecdn/route"
+	"edgecdn/request/route"
 )
 
 func TestLimitsScaleWithMachine(t *testing.T) {

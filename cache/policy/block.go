@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"unsafe"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // Prepare decodes a stored header for lookups and estimates its memory. encoders may be nil.

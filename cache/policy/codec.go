@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"unsafe"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // codecVersion is the first byte of an encoded header. An unknown version makes the object a miss.

@@ -4,7 +4,7 @@ import (
 	"math"
 	"testing"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 func TestEncodesResponse(t *testing.T) {

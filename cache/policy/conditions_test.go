@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"edgecdn/cache/compress"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 func TestMatchAny(t *testing.T) {

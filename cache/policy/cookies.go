@@ -7,7 +7,7 @@ package policy
 import (
 	"slices"
 
-	"edgecdn/route"
+	"edgecdn/request/route"
 )
 
 // MayBePersonal reports whether p may belong to one visitor, so that no other request may use it. That

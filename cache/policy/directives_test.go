@@ -6,7 +6,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 func TestParseDirectives(t *testing.T) {

@@ -13,8 +13,8 @@ import (
 
 	"edgecdn/cache/cachekey"
 	"edgecdn/internal/reason"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 // DiscardedResponses collects the restrictions of the discarded responses to one request.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 // documentHeuristicMax is the longest guessed TTL of a document.

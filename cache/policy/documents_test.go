@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 func TestDocumentOfEarlierReleaseLosesItsLongGuess(t *testing.T) {

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 // Without a validator, only a stale window makes a response usable that has expired on arrival.

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"edgecdn/cache/policy"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 // arrival is when the responses of these tests arrive.

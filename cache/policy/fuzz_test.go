@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // A targeted header yields a TTL within the limits. If it is invalid, Cache-Control applies.

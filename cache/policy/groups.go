@@ -8,7 +8,7 @@ import (
 
 	"github.com/dunglas/httpsfv"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // A response whose groups exceed these limits is not stored, since a purge could miss it.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 func TestGroups(t *testing.T) {

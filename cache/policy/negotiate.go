@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"edgecdn/cache/compress"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 // compressible reports whether edge may compress p. length is the body length, or -1 if unknown.

@@ -6,8 +6,8 @@ import (
 
 	"edgecdn/cache/compress"
 	"edgecdn/cache/policy"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 var compressing = routeWith(route.Policy{Cache: route.Cache{Compress: route.Compress{Codings: []string{"gzip"}, Types: []string{"text/html"}}}})

@@ -7,7 +7,7 @@ import (
 	"iter"
 	"slices"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // packedFields is a header list as encoded by appendFields; the zero value is empty. It comes from pack

@@ -9,8 +9,8 @@ import (
 
 	"edgecdn/internal/reason"
 	"edgecdn/internal/trace"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 // personalReason returns why a response is for one client only, as a Cache-Status detail, or None. Every

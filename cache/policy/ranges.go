@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 type rangeVerdict int

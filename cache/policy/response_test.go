@@ -10,7 +10,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 func sampleResponse() *Response {

@@ -6,7 +6,7 @@ package policy
 import (
 	"strings"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // addRestrictions adds the restrictions that the named header mentions. It grants nothing.

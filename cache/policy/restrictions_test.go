@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"edgecdn/internal/testseed"
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 var defaultTargets = []string{message.SurrogateControl, "cdn-cache-control"}

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"edgecdn/internal/reason"
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // Validators returns the conditional headers that revalidate p (RFC 9111 4.3.1), or nil.

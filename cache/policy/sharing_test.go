@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"edgecdn/cache/policy"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 func TestReasonsNotToStore(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"edgecdn/cache/policy"
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 func TestEveryHitGetsTheSameBlock(t *testing.T) {

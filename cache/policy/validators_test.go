@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"edgecdn/cache/policy"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 func TestPreconditions(t *testing.T) {

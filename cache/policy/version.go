@@ -5,7 +5,7 @@ package policy
 import (
 	"strings"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // Version identifies a body byte for byte, together with its size. The zero value identifies nothing.

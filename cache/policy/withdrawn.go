@@ -4,8 +4,8 @@ package policy
 // served stale until a 304 has confirmed it.
 
 import (
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 // MayBeServedStale reports whether any request could get p after its TTL.

@@ -10,8 +10,8 @@ import (
 
 	"edgecdn/cache/policy"
 	"edgecdn/cache/store"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 func expect[T comparable](t *testing.T, what string, got, want T) {

@@ -12,8 +12,8 @@ import (
 	"edgecdn/cache/store"
 	"edgecdn/internal/authority"
 	"edgecdn/internal/target"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 // nameHashers has a separate hasher for each kind of purge.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"edgecdn/cache/cachekey"
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // Kind is the type of a Purge's target.

@@ -16,8 +16,8 @@ import (
 	"edgecdn/cache/policy"
 	"edgecdn/cache/store"
 	"edgecdn/internal/testseed"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 func newGenerations() *generations {

@@ -15,7 +15,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"edgecdn/certs"
+	"edgecdn/server/certs"
 )
 
 const (

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"edgecdn/admin"
-	"edgecdn/history"
+	"edgecdn/admin/history"
+	"edgecdn/admin/view"
 	"edgecdn/node"
-	"edgecdn/view"
 )
 
 // adminNode is a fake node with a real admin listener.

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"edgecdn/view"
+	"edgecdn/admin/view"
 )
 
 const eventBytesMax = 64 << 20

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"edgecdn/view"
+	"edgecdn/admin/view"
 )
 
 // explainCmd shows what each node would do with a request.

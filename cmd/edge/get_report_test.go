@@ -8,7 +8,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 func TestExplainCacheStatus(t *testing.T) {

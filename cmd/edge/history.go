@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
-	"edgecdn/history"
-	"edgecdn/view"
+	"edgecdn/admin/history"
+	"edgecdn/admin/view"
 )
 
 const pastHostsShownMax = 10

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strconv"
 
-	"edgecdn/view"
+	"edgecdn/admin/view"
 )
 
 // logsCmd shows requests of all nodes.

@@ -15,7 +15,7 @@ import (
 	"github.com/alecthomas/kong"
 
 	"edgecdn/admin"
-	"edgecdn/measure"
+	"edgecdn/request/measure"
 )
 
 // measureFlags is what the commands for temporary measures share.

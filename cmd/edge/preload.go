@@ -16,10 +16,10 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"edgecdn/cache/preload"
 	"edgecdn/internal/textfile"
 	"edgecdn/internal/unit"
 	"edgecdn/node"
-	"edgecdn/preload"
 )
 
 // preloadCmd fetches URLs into the caches.

@@ -8,7 +8,7 @@ import (
 	"strconv"
 
 	"edgecdn/admin"
-	"edgecdn/view"
+	"edgecdn/admin/view"
 )
 
 // probeCmd tests a node's routes and origins.

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"edgecdn/access/signedurl"
 	"edgecdn/internal/target"
+	"edgecdn/request/access/signedurl"
 )
 
 // signCmd creates signed links.

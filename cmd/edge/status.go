@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"edgecdn/admin"
+	"edgecdn/admin/view"
 	"edgecdn/internal/unit"
-	"edgecdn/view"
 )
 
 // statusCmd shows a node's status and the cluster's problems.

@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"edgecdn/admin"
+	"edgecdn/admin/view"
 	"edgecdn/node"
-	"edgecdn/view"
 )
 
 // topCmd shows the cluster's traffic.

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"edgecdn/history"
-	"edgecdn/view"
+	"edgecdn/admin/history"
+	"edgecdn/admin/view"
 )
 
 // usageCmd shows the requests and bytes of each host and node.

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"edgecdn/history"
+	"edgecdn/admin/history"
 )
 
 func TestUsageCSVHasNoFormulasAndNamesAbsentNodes(t *testing.T) {

@@ -13,10 +13,10 @@ import (
 
 	"golang.org/x/text/unicode/norm"
 
-	"edgecdn/message"
 	"edgecdn/publish"
 	"edgecdn/publish/rules"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 // ServePublished responds to r with the file at target in the site for from.Host. It may modify r.Header.

@@ -6,9 +6,9 @@ import (
 	"net/http"
 	"strings"
 
-	"edgecdn/message"
 	"edgecdn/publish"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 // checkSiteRules turns a rewrite to a file that the client may not read into a 404. It reports

@@ -16,9 +16,9 @@ import (
 	"testing"
 	"testing/iotest"
 
-	"edgecdn/message"
 	"edgecdn/publish"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 const siteHost = "www.example.com"

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"edgecdn/internal/textfile"
-	"edgecdn/route"
+	"edgecdn/request/route"
 )
 
 type headerBlock struct {

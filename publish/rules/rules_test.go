@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"edgecdn/route"
+	"edgecdn/request/route"
 )
 
 const sampleRedirects = `# moved pages

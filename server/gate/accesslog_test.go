@@ -14,7 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"edgecdn/internal/reason"
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 var update = flag.Bool("update", false, "rewrite golden files")

@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"edgecdn/access"
+	"edgecdn/request/access"
 )
 
 // authorize runs the access checks that may block, and reports whether the handler may serve

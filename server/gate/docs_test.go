@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"edgecdn/internal/reason"
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // docs/reference/logs.md must document the fields of a log line.

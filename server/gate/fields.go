@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 var _ message.FieldWriter = (*response)(nil)

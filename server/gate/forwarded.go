@@ -10,8 +10,8 @@ import (
 	"strconv"
 	"strings"
 
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 // Forwarded lists the trusted proxies and the header in which they send the client's address.

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 func TestClientAddressFromProxyHeaders(t *testing.T) {

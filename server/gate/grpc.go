@@ -6,8 +6,8 @@ import (
 	"math"
 	"net/http"
 
-	"edgecdn/message"
-	"edgecdn/relay"
+	"edgecdn/request/message"
+	"edgecdn/request/relay"
 )
 
 // limitPerMessage applies body_bytes to each message instead of the whole body, and lets a streaming

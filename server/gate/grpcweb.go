@@ -9,8 +9,8 @@ import (
 	"slices"
 	"strings"
 
-	"edgecdn/message"
-	"edgecdn/relay"
+	"edgecdn/request/message"
+	"edgecdn/request/relay"
 )
 
 // preflightMaxAge is the longest Access-Control-Max-Age that Chromium accepts, in seconds.

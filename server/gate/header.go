@@ -11,7 +11,7 @@ import (
 
 	"edgecdn/internal/h1"
 	"edgecdn/internal/poison"
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // Header collects a request's header or trailer section while it is decoded. It is reused, and its

@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync/atomic"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // inflight counts the exchanges in flight by protocol, so that a drain can wait for them.

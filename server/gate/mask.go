@@ -6,9 +6,9 @@ import (
 	"cmp"
 	"strings"
 
-	"edgecdn/access/signedurl"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/access/signedurl"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 // LoggedTarget returns the request target with signatures masked, whether or not they were

@@ -3,9 +3,9 @@ package gate
 import (
 	"crypto/tls"
 
-	"edgecdn/access"
 	"edgecdn/cache"
-	"edgecdn/message"
+	"edgecdn/request/access"
+	"edgecdn/request/message"
 )
 
 // Preview runs Decide on a synthetic request, to explain how it would be served. Nothing is counted,

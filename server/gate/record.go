@@ -11,7 +11,7 @@ import (
 	"unicode/utf8"
 
 	"edgecdn/internal/trace"
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // record holds the data of one log line. Its strings point into the request.

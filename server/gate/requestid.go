@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"edgecdn/internal/trace"
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // idBytesMax is the longest ID that is accepted from a trusted proxy.

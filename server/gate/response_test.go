@@ -20,10 +20,10 @@ import (
 	"testing"
 	"time"
 
-	"edgecdn/access"
 	"edgecdn/cache"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/access"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 // fakeStream is a Stream that records its calls.

@@ -1,6 +1,6 @@
 package gate
 
-import "edgecdn/message"
+import "edgecdn/request/message"
 
 // DrainForRestart is a gentler Drain, for a restart: an HTTP/1.1 connection stays open until it has
 // sent a response with Connection: close, or until the server stops.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 func TestHostStats(t *testing.T) {

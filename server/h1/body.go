@@ -13,7 +13,7 @@ import (
 	"edgecdn/server/gate"
 
 	wire "edgecdn/internal/h1"
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // body reads the body of the current request. After its end or a permanent error, it reads nothing more

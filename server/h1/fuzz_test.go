@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"edgecdn/internal/unit"
-	"edgecdn/message"
+	"edgecdn/request/message"
 	"edgecdn/server/gate"
 )
 

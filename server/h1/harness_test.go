@@ -18,8 +18,8 @@ import (
 	"go.uber.org/goleak"
 
 	"edgecdn/cache"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 	"edgecdn/server/gate"
 	"edgecdn/server/wiretest"
 )

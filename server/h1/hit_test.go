@@ -20,8 +20,8 @@ import (
 	"edgecdn/cache/cachetest"
 	"edgecdn/cache/store"
 	"edgecdn/internal/ticket"
-	"edgecdn/message"
-	"edgecdn/proxy"
+	"edgecdn/origin/proxy"
+	"edgecdn/request/message"
 )
 
 // origin is a fake origin that needs no network.

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 	"edgecdn/server/wiretest"
 )
 

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"edgecdn/cache"
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 func echo(w http.ResponseWriter, r *http.Request) {

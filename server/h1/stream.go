@@ -18,7 +18,7 @@ import (
 	"edgecdn/server/gate"
 
 	wire "edgecdn/internal/h1"
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 var (

@@ -18,7 +18,7 @@ import (
 	"testing"
 
 	"edgecdn/internal/unit"
-	"edgecdn/message"
+	"edgecdn/request/message"
 	"edgecdn/server/gate"
 )
 

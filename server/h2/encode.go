@@ -7,7 +7,7 @@ import (
 	"strconv"
 
 	"edgecdn/internal/huffman"
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // Encode appends a header block of status and fields; it is a message.Encoder.

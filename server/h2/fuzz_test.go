@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
-	"edgecdn/access"
 	"edgecdn/cache"
-	"edgecdn/message"
-	"edgecdn/route"
+	"edgecdn/request/access"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 	"edgecdn/server/gate"
 )
 

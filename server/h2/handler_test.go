@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/net/http2"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // TestRequestsArriveAsSent checks the message.Request that the handler receives.

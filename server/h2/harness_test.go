@@ -25,8 +25,8 @@ import (
 	"edgecdn/cache"
 	"edgecdn/cache/cachetest"
 	"edgecdn/cache/store"
-	"edgecdn/message"
-	"edgecdn/proxy"
+	"edgecdn/origin/proxy"
+	"edgecdn/request/message"
 	"edgecdn/server/gate"
 	"edgecdn/server/wiretest"
 )

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/net/http2/hpack"
 
 	"edgecdn/internal/testseed"
-	"edgecdn/message"
+	"edgecdn/request/message"
 	"edgecdn/server/gate"
 )
 

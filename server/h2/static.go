@@ -4,7 +4,7 @@ package h2
 
 import (
 	"edgecdn/internal/huffman"
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // staticTable is indexed by index - 1.

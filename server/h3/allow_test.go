@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // echoRequest is a handler that reads the body and responds with a description of the request.

@@ -23,7 +23,7 @@ import (
 	"github.com/quic-go/quic-go/http3"
 	"golang.org/x/sys/unix"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 
 	"github.com/quic-go/quic-go"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // connectionErrorCase is a violation that must close the connection with code.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/quic-go/quic-go"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // relay forwards datagrams between one client and a server. It holds back the server's datagrams until

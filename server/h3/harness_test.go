@@ -28,9 +28,9 @@ import (
 	"edgecdn/cache"
 	"edgecdn/cache/cachetest"
 	"edgecdn/cache/store"
-	"edgecdn/message"
-	"edgecdn/proxy"
-	"edgecdn/route"
+	"edgecdn/origin/proxy"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 	"edgecdn/server/gate"
 	"edgecdn/server/wiretest"
 )

@@ -4,7 +4,7 @@ package h3
 // stream error (RFC 9114 4.1.2).
 
 import (
-	"edgecdn/message"
+	"edgecdn/request/message"
 	"edgecdn/server/gate"
 )
 

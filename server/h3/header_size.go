@@ -7,7 +7,7 @@ import (
 	"errors"
 	"net/http"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 const (

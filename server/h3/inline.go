@@ -9,7 +9,7 @@ import (
 	"github.com/quic-go/quic-go"
 	"github.com/quic-go/quic-go/quicvarint"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 const (

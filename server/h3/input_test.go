@@ -8,7 +8,7 @@ import (
 
 	"github.com/quic-go/quic-go/quicvarint"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // shortReader returns at most n bytes per Read, and io.EOF with the last ones.

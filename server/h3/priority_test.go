@@ -8,7 +8,7 @@ import (
 
 	"github.com/quic-go/quic-go"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // The more urgent of two responses is sent first, for hits and handlers. The priority comes from the

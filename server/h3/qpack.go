@@ -9,7 +9,7 @@ import (
 	"unsafe"
 
 	"edgecdn/internal/huffman"
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // errQPACK is returned for any field section that cannot be decoded.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 	"edgecdn/server/gate"
 )
 

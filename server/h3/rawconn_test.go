@@ -14,7 +14,7 @@ import (
 	"github.com/quic-go/quic-go"
 	"github.com/quic-go/quic-go/quicvarint"
 
-	"edgecdn/message"
+	"edgecdn/request/message"
 )
 
 // rawConn is a client connection on which a test writes its own frames.

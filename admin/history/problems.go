@@ -1,0 +1,92 @@
+package history
+
+// A record says when each problem was first and last seen. No end needs to be written, so a killed
+// process leaves no problem open.
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"edgecdn/admin/view"
+)
+
+const (
+	problemCheckInterval = 10 * time.Second
+	problemGapMax        = time.Minute // a problem that returns within this time is the same one
+	problemsMax          = 500         // in a record or report
+)
+
+// Problem is a view.Problem with the times at which it was first and last seen.
+type Problem struct {
+	Level   string    `json:"level"`
+	What    string    `json:"what"`
+	Detail  string    `json:"detail,omitempty"`
+	Since   time.Time `json:"since"`
+	Until   time.Time `json:"until"`
+	Ongoing bool      `json:"ongoing,omitempty"`
+	Nodes   []string  `json:"nodes"`
+}
+
+// WatchProblems records the node's problems until ctx ends.
+func (h *History) WatchProblems(ctx context.Context) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(problemCheckInterval):
+			if h.cfg.Enabled() {
+				h.checkProblems()
+			}
+		}
+	}
+}
+
+// checkProblems records and returns the current problems.
+func (h *History) checkProblems() (current []Problem) {
+	now := utc(h.now().Unix())
+	for _, p := range h.cfg.Problems() {
+		current = append(current, Problem{Level: p.Level, What: short(p.What), Detail: short(p.Detail), Since: now, Until: now})
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.problems = joinProblems(append(h.problems, current...))
+	return current
+}
+
+func short(text string) string { return view.Printable(fmt.Sprintf("%.400s", text)) }
+
+func joinNodes(a, b []string) []string {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
+}
+
+// joinProblems joins the sightings of each problem, and sorts the result by time. Beyond problemsMax it
+// keeps the most severe, and of those the latest.
+func joinProblems(all []Problem) []Problem {
+	byTime := func(a, b Problem) int { return cmp.Or(a.Since.Compare(b.Since), cmp.Compare(a.What, b.What)) }
+	slices.SortStableFunc(all, byTime)
+	joined, latest := []Problem{}, map[[2]string]int{}
+	for _, p := range all {
+		key := [2]string{p.Level, p.What}
+		i, seen := latest[key]
+		if !seen || p.Since.Sub(joined[i].Until) > problemGapMax {
+			latest[key], joined = len(joined), append(joined, p)
+			continue
+		}
+		sum := &joined[i]
+		if p.Until.After(sum.Until) {
+			sum.Until = p.Until
+		}
+		sum.Ongoing = sum.Ongoing || p.Ongoing
+		sum.Nodes = joinNodes(sum.Nodes, p.Nodes)
+	}
+	if len(joined) > problemsMax {
+		severity := map[string]int{view.Critical: 2, view.Degraded: 1}
+		slices.SortFunc(joined, func(a, b Problem) int { return cmp.Or(severity[b.Level]-severity[a.Level], b.Until.Compare(a.Until)) })
+		joined = joined[:problemsMax]
+		slices.SortFunc(joined, byTime)
+	}
+	return joined
+}

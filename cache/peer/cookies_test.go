@@ -1,0 +1,67 @@
+package peer
+
+import (
+	"context"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"edgecdn/cache"
+	"edgecdn/request/message"
+)
+
+// fileByCookie sends a file without a TTL, whose content is the request's cookie.
+func fileByCookie(w http.ResponseWriter, r *http.Request) {
+	w.Header().Del("Cache-Control")
+	http.ServeContent(w, r, "", time.Unix(1e8, 0), strings.NewReader("file "+r.Header.Get("Cookie")))
+}
+
+func TestCookieDependentFileIsNotStored(t *testing.T) {
+	_, requester, owner := startOwnerAndRequester(t, "", fileByCookie)
+	requester.expectBody("file session=ann", "Cookie: session=ann")
+	owner.expectBody("file ")
+	requester.expectBody("file ")
+}
+
+func TestAnonymousFileIsSharedDespiteCookies(t *testing.T) {
+	s, requester, owner := startOwnerAndRequester(t, "", fileByCookie)
+	owner.expectBody("file ")
+	requester.expectBody("file ", "Cookie: _ga=1")
+	if got := cacheStatusHeader(requester.expectBody("file ", "Cookie: _ga=2")); !strings.Contains(got, requester.name+"; hit") {
+		t.Errorf("the second request: %s", got)
+	}
+	s.expectFetches(1)
+}
+
+func TestOwnerFetchesStaticFileAnonymously(t *testing.T) {
+	s := newSite(t, "", func(w http.ResponseWriter, r *http.Request) {
+		r.Header.Del("Cookie")
+		fileByCookie(w, r)
+	}, "fra", "fra", "ams", "shield")
+	for range 3 {
+		for _, n := range s.nodes {
+			n.expectBody("file ", "Cookie: _ga=1")
+		}
+	}
+	s.expectFetches(3) // two with the client's cookies, and one without
+}
+
+// legacyPeers makes other nodes' responses look like those of a release without Edge-Anonymous.
+type legacyPeers struct{ cache.Peers }
+
+func (p legacyPeers) Fetch(ctx context.Context, node string, q *cache.PeerRequest, early func(int, []message.Field), slow func()) (*cache.PeerResponse, cache.Retry, error) {
+	resp, retry, err := p.Peers.Fetch(ctx, node, q, early, slow)
+	if resp != nil {
+		resp.Anonymous = false
+	}
+	return resp, retry, err
+}
+
+func TestHitFromOlderReleaseNeedsExplicitTTL(t *testing.T) {
+	s, requester, owner := startOwnerAndRequester(t, "", fileByCookie)
+	requester.cache.SetPeers(legacyPeers{requester.peers})
+	owner.expectBody("file ")
+	requester.expectBody("file session=bob", "Cookie: session=bob")
+	s.expectFetches(2)
+}

@@ -1,0 +1,107 @@
+package proxy
+
+// replace.go replaces text in a body as it arrives from the origin, so hits pay nothing for it.
+
+import (
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+
+	"edgecdn/cache/compress"
+	"edgecdn/request/message"
+	"edgecdn/request/relay"
+	"edgecdn/request/route"
+)
+
+// replaceText requests an uncompressed body, and applies the route's replacements to it.
+func (p *Proxy) replaceText(q *originRequest) (*http.Response, []message.Field, error) {
+	q.DropScratch()
+	q.Fields = message.Set(q.Fields, message.AcceptEncoding, "identity")
+	resp, fields, err := p.followFallbacks(q)
+	contentType, _ := message.Get(fields, "content-type")
+	if err == nil && resp.StatusCode == http.StatusPartialContent && q.isReplayable() &&
+		(q.route.ReplacesIn(contentType) || strings.HasPrefix(contentType, "multipart/byteranges")) {
+		_ = resp.Body.Close() // its offsets do not match the body after replacement
+		q.Fields = message.Drop(message.Without(q.Fields, "range"), "if-range")
+		resp, fields, err = p.followFallbacks(q)
+		contentType, _ = message.Get(fields, "content-type")
+	}
+	if _, coded := message.Get(fields, "content-encoding"); err != nil || coded || !q.route.ReplacesIn(contentType) ||
+		resp.StatusCode < http.StatusOK || message.HasNoBody(resp.StatusCode) || resp.StatusCode == http.StatusPartialContent {
+		return resp, fields, err
+	}
+	changed := *resp
+	changed.Body, changed.ContentLength, changed.Trailer = newReplacer(resp.Body, q.replacements), -1, nil
+	if !p.IsUnframed(resp) {
+		changed.TransferEncoding = []string{"chunked"} // truncation is still detectable
+	}
+	// Drop the validators, so that a 304 cannot renew a body with outdated replacements.
+	return &changed, slices.DeleteFunc(fields, func(f message.Field) bool {
+		return compress.DependsOnCoding(f.Name) || f.Name == "last-modified" || f.Name == "content-length"
+	}), nil
+}
+
+// replacer streams a body. It holds back only bytes that may start a match.
+type replacer struct {
+	io.ReadCloser
+	replacements       []route.Replacement // longest first
+	isFirstByte        [256]bool
+	buffer             [8 << 10]byte
+	unscannedInput     []byte // read but not yet scanned
+	pendingReplacement string // the rest of a replacement
+	err                error
+}
+
+func newReplacer(body io.ReadCloser, list []route.Replacement) *replacer {
+	r := &replacer{ReadCloser: body, replacements: list}
+	for _, each := range list {
+		r.isFirstByte[each.Old[0]] = true
+	}
+	return r
+}
+
+// AllowSilence passes relay.AllowSilence on to the origin's body.
+func (r *replacer) AllowSilence() { relay.AllowSilence(r.ReadCloser) }
+
+// Read implements io.Reader.
+func (r *replacer) Read(p []byte) (n int, err error) {
+	for n < len(p) {
+		if r.pendingReplacement != "" {
+			copied := copy(p[n:], r.pendingReplacement)
+			n, r.pendingReplacement = n+copied, r.pendingReplacement[copied:]
+			continue
+		}
+		switch found, decided := r.match(); {
+		case found != nil:
+			r.unscannedInput, r.pendingReplacement = r.unscannedInput[len(found.Old):], found.New
+		case decided:
+			p[n] = r.unscannedInput[0]
+			n, r.unscannedInput = n+1, r.unscannedInput[1:]
+		case n > 0 || r.err != nil:
+			return n, r.err
+		default:
+			kept, more := copy(r.buffer[:], r.unscannedInput), 0
+			more, r.err = r.ReadCloser.Read(r.buffer[kept:])
+			r.unscannedInput = r.buffer[:kept+more]
+		}
+	}
+	return n, nil
+}
+
+// match returns the replacement for the start of the input, if any. decided is false if more input is
+// needed.
+func (r *replacer) match() (found *route.Replacement, decided bool) {
+	if len(r.unscannedInput) == 0 || !r.isFirstByte[r.unscannedInput[0]] {
+		return nil, len(r.unscannedInput) > 0
+	}
+	for i, each := range r.replacements {
+		if strings.HasPrefix(message.UnsafeString(r.unscannedInput), each.Old) {
+			return &r.replacements[i], true
+		}
+		if r.err == nil && strings.HasPrefix(each.Old, message.UnsafeString(r.unscannedInput)) {
+			return nil, false
+		}
+	}
+	return nil, true
+}

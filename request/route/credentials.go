@@ -1,0 +1,176 @@
+package route
+
+// credentials.go decides which passwords, signatures and forward authentication apply to
+// each route. Package access enforces them.
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"edgecdn/request/access/htpasswd"
+	"edgecdn/request/access/signedurl"
+)
+
+// Signed is the configuration under access.signed.
+type Signed = signedurl.Config
+
+// Ask names an origin that authorises each request.
+type Ask struct {
+	// Origin that authorises requests. It receives a GET with the client's headers, X-Forwarded-Method and
+	// X-Forwarded-Uri. A 2xx allows the request; any other response goes to the client.
+	Origin string `yaml:"origin"`
+	// Path and optional query of the authorisation request. Default: /.
+	Path string `yaml:"path"`
+	// Up to 32 headers to copy from a 2xx response into the request, such as Remote-User. They are
+	// stripped from all client requests to this host. A request that gains one bypasses the cache, unless
+	// `cache.key.headers` lists it.
+	Copy []string `yaml:"copy"`
+}
+
+// Credentials holds the authentication checks of a route. A request must pass every check that is not
+// nil.
+type Credentials struct {
+	Passwords *Passwords
+	Signature *signedurl.Verifier
+	Ask       *Ask // its Copy names are in lower case
+}
+
+// Required reports whether there is any check.
+func (c *Credentials) Required() bool { return *c != Credentials{} }
+
+// Passwords holds the users for Basic authentication.
+type Passwords struct {
+	htpasswd.Users
+	// Challenge is the value of WWW-Authenticate.
+	Challenge string
+}
+
+// ownCredentials holds the checks that one host, route or rule configures itself, without inherited
+// ones.
+type ownCredentials struct {
+	Credentials
+	public bool
+}
+
+// applyOver returns inherited with each check replaced by own's, if set. If own is public, nothing is
+// inherited.
+func (own *ownCredentials) applyOver(inherited Credentials) Credentials {
+	if own.public {
+		return own.Credentials
+	}
+	return Credentials{cmp.Or(own.Passwords, inherited.Passwords), cmp.Or(own.Signature, inherited.Signature), cmp.Or(own.Ask, inherited.Ask)}
+}
+
+// loadCredentials compiles the checks of a validated Access and reads its files.
+func loadCredentials(a *Access) (own ownCredentials, err error) {
+	own.public = a.Public
+	if a.Ask != nil {
+		own.Ask = &Ask{Origin: a.Ask.Origin, Path: cmp.Or(a.Ask.Path, "/"), Copy: sortedLower(a.Ask.Copy)}
+	}
+	if a.Signed != nil {
+		if own.Signature, err = signedurl.Load(a.Signed); err != nil {
+			return own, err
+		}
+	}
+	if a.Users == nil && a.UsersFile == "" {
+		return own, nil
+	}
+	own.Passwords = &Passwords{Challenge: `Basic realm="` + cmp.Or(a.Realm, "Restricted") + `", charset="UTF-8"`}
+	for name, hash := range a.Users {
+		err = errors.Join(err, own.Passwords.Add(name, hash))
+	}
+	if a.UsersFile != "" {
+		err = errors.Join(err, own.Passwords.AddFile(a.UsersFile))
+	}
+	return own, err
+}
+
+// loadCredentials sets the credential checks of a host's routes and rules. A route inherits from the
+// routes that enclose it, and the outermost from the host. public is not inherited: a route inside a
+// public one starts again from the host's checks.
+func (h *host) loadCredentials(cfg *Host) (problems error) {
+	var copied []string
+	load := func(at string, a *Access) ownCredentials {
+		own, err := loadCredentials(a)
+		if err != nil {
+			problems = errors.Join(problems, fmt.Errorf("route: hosts[%d]%s.access: %w", h.rootRoute.HostIndex, at, err))
+		}
+		if own.Ask != nil {
+			copied = sortedLower(append(copied, own.Ask.Copy...))
+		}
+		return own
+	}
+	hostCreds, routeCreds := load("", &cfg.Access), make([]ownCredentials, len(cfg.Routes))
+	for i := range cfg.Routes {
+		routeCreds[i] = load(fmt.Sprintf(".routes[%d]", i), &cfg.Routes[i].Access)
+	}
+	for i := range cfg.Rules {
+		h.rules.list[i].credentials = load(fmt.Sprintf(".rules[%d]", i), &cfg.Rules[i].Access)
+	}
+	nested := newRouteIndex(cfg.Routes)
+	for _, r := range h.routes() {
+		r.Credentials, r.ForwardAuthHeaders = hostCreds.Credentials, copied
+		for _, i := range nested.enclosingChain(r.Pattern) {
+			own := routeCreds[i]
+			if own.public && cfg.Routes[i].Path != r.Pattern {
+				own.public, r.Credentials = false, hostCreds.Credentials
+			}
+			r.Credentials = own.applyOver(r.Credentials)
+		}
+	}
+	return problems
+}
+
+// IsForwardAuthHeader reports whether only forward authentication may set a header, in any spelling.
+func (r *Route) IsForwardAuthHeader(name string) bool {
+	return slices.ContainsFunc(r.ForwardAuthHeaders, func(copied string) bool { return SameHeaderName(copied, name) })
+}
+
+func validateCredentials(at string, a *Access, origin func(string) string, r reporter) {
+	if a.Users != nil && len(a.Users) == 0 {
+		r.add(at+".users", "is empty: add a user, or set public: true to require no password")
+	}
+	for _, name := range slices.Sorted(maps.Keys(a.Users)) {
+		if err := new(htpasswd.Users).Add(name, a.Users[name]); err != nil {
+			r.add(at+".users."+name, "%v", err)
+		}
+	}
+	switch {
+	case a.Realm != "" && a.Users == nil && a.UsersFile == "":
+		r.add(at+".realm", "has no effect without users or users_file")
+	case !isFieldValue(a.Realm) || strings.ContainsAny(a.Realm, `"\`):
+		r.add(at+".realm", "must be one line without quotes or backslashes")
+	}
+	if a.Signed != nil {
+		a.Signed.Validate(func(path, format string, args ...any) { r.add(at+".signed"+path, format, args...) })
+	}
+	if a.Ask != nil {
+		a.Ask.validate(at+".ask", origin, r)
+	}
+}
+
+// uncopyableFields are headers that access.ask.copy cannot list, because the authorising origin must
+// receive them from the client or from edge.
+var uncopyableFields = []string{"cookie", "forwarded", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto"}
+
+func (a *Ask) validate(at string, origin func(string) string, r reporter) {
+	if a.Origin == "" {
+		r.add(at+".origin", "is missing: name the origin that authorises requests")
+	}
+	validateOrigin(at+".origin", a.Origin, origin, r)
+	if a.Path != "" && (a.Path[0] != '/' || string(appendEscapingUnsafe(nil, a.Path)) != a.Path) {
+		r.add(at+".path", "%q is not a valid path: use a form such as /verify", a.Path)
+	}
+	if len(a.Copy) > keyPartsMax {
+		r.add(at+".copy", "too many headers (%d): the limit is %d", len(a.Copy), keyPartsMax)
+	}
+	for k, name := range a.Copy {
+		if low := strings.ToLower(name); !isToken(name) || strings.Contains(name, "*") || isReserved(low) || slices.Contains(uncopyableFields, low) {
+			r.add(fmt.Sprintf("%s.copy[%d]", at, k), "%q cannot be copied: use a header such as Remote-User", name)
+		}
+	}
+}
