@@ -28,7 +28,8 @@ const (
 const networkText = "Milliseconds to the last byte. Visitors use HTTP/2, or HTTP/1.1 in the origin rows. An emulator delays and drops packets between two network namespaces, with a 100 ms queue. " +
 	"Links: slow 100 ms, 5 Mbit/s; lossy 100 ms, 20 Mbit/s, 1.5 % loss; far 200 ms, 100 Mbit/s; origin (behind the cache) 150 ms, 200 Mbit/s. " +
 	"The limit counts only round trips and rate, and text as compressed by gzip -9. nginx uses gzip, BBR towards visitors, HTTP/1.1 towards the origin, and no shield; it ignores the Priority header. " +
-	"Lossy rows are medians of 15 trials, the urgent row of 3, and the second viewer and the small miss of 5; the others are single runs. Some runs of the second viewer take edge two to three times as long."
+	"Lossy rows are medians of 15 trials, the urgent row of 3, and the second viewer and the small miss of 5; the others are single runs. Some runs of the second viewer take two to three times as long, because the origin's Cubic leaves slow start early " +
+	"(`TcpExtTCPHystartDelayCwnd` rises there). With BBR on the origin, six of six runs were fast."
 
 var (
 	slowLink   = link.Profile{RoundTrip: 100 * time.Millisecond, Mbits: 5}
