@@ -83,8 +83,8 @@ func testClusterWith(t *testing.T, commit string) {
 	configureCluster(t, c.nodes, origin.URL)
 	for _, n := range c.nodes {
 		n.editConfig(t, "preset: local", "preset: wan\n  share_timeout: 20s\n  site: fra", "hosts: [", "hosts: [{names: [www.example.com], origin: published}, ")
-		n.start(t)
 	}
+	startTogether(t, c.nodes)
 	c.awaitFetchesPerURL(t, 1)
 	for i, from := range c.nodes {
 		t.Run("from the "+from.name+" node", func(t *testing.T) { c.testPeerProtocols(t, from, c.nodes[1-i]) })

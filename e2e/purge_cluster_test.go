@@ -36,12 +36,17 @@ func startCluster(t *testing.T, origin string, count int) []*clusterNode {
 		nodes = append(nodes, &clusterNode{node: newNode(t), name: fmt.Sprintf("n%d", i), listen: freeAddress(t), client: http.DefaultClient})
 	}
 	configureCluster(t, nodes, origin)
+	startTogether(t, nodes)
+	return nodes
+}
+
+// startTogether starts the nodes of a new cluster, none of which is ready before it has reached a seed.
+func startTogether(t *testing.T, nodes []*clusterNode) {
 	var all sync.WaitGroup
 	for _, n := range nodes {
 		all.Go(func() { n.start(t) })
 	}
 	all.Wait()
-	return nodes
 }
 
 // startClusterOnMachines is like startCluster, but runs each node in its own network namespace.
