@@ -10,8 +10,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// CrowdedIdleTimeout is the idle timeout of a crowded node.
-const CrowdedIdleTimeout = 5 * time.Second
+// CrowdedIdleTimeout is the idle timeout of a crowded node. It keeps clear of the common pause of 5 s, because
+// a client that pauses for just the timeout sends each request as its connection closes.
+const CrowdedIdleTimeout = 6500 * time.Millisecond
 
 // IdleTimeout is how long a connection may be idle.
 type IdleTimeout struct {

@@ -31,13 +31,33 @@ func TestIdleConnectionsMakeWay(t *testing.T) {
 	})
 }
 
+// A client cannot repeat a POST that meets the close of its connection.
+func TestCrowdedNodeKeepsAClientThatPausesForFiveSeconds(t *testing.T) {
+	const pause, roundTrip = 5 * time.Second, 400 * time.Millisecond
+	runInSynctest(t, func(t *testing.T, secure bool) {
+		e := start(t, setup{inMemory: true, useTLS: secure, limits: gate.Limits{Connections: 4}})
+		wiretest.Crowd(t, e.gate)
+		c := e.dial()
+		// A request soon after another one does not move the deadline.
+		for gap := time.Duration(0); gap <= time.Second; gap += 100 * time.Millisecond {
+			c.get("/")
+			time.Sleep(gap)
+			c.get("/")
+			time.Sleep(pause + roundTrip)
+		}
+		if closed := e.stats.IdleCrowded.Load(); closed != 0 {
+			t.Errorf("%d connections were closed early, want none", closed)
+		}
+	})
+}
+
 func TestCrowdedNodeWaitsForDelivery(t *testing.T) {
-	const pause, ordinary = 22 * time.Second, 40 * time.Second
+	const pause, ordinary = 4*gate.CrowdedIdleTimeout + 2*time.Second, 40 * time.Second
 	for name, tt := range map[string]struct {
 		then func(*testServer, *wiretest.Undelivered)
 		want time.Duration
 	}{
-		"delivered":       {func(_ *testServer, c *wiretest.Undelivered) { c.Deliver() }, 25 * time.Second},
+		"delivered":       {func(_ *testServer, c *wiretest.Undelivered) { c.Deliver() }, 5 * gate.CrowdedIdleTimeout},
 		"drained":         {func(e *testServer, _ *wiretest.Undelivered) { e.gate.Connections.Drain(false) }, pause},
 		"never delivered": {func(*testServer, *wiretest.Undelivered) {}, ordinary},
 	} {

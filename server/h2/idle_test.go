@@ -93,7 +93,8 @@ func TestCrowdedNodeWaitsForAReader(t *testing.T) {
 
 func TestCrowdedNodeWaitsForDelivery(t *testing.T) {
 	for _, tt := range []struct{ deliveredAfter, want time.Duration }{
-		{22 * time.Second, 25 * time.Second}, {time.Hour, fewConnections.IdleTimeout},
+		{4*gate.CrowdedIdleTimeout + 2*time.Second, 5 * gate.CrowdedIdleTimeout},
+		{time.Hour, fewConnections.IdleTimeout},
 	} {
 		runInSynctest(t, setup{limits: fewConnections}, func(t *testing.T, e *testServer) {
 			wiretest.Crowd(t, e.gate)

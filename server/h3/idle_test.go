@@ -30,7 +30,7 @@ func TestIdleConnectionsMakeWay(t *testing.T) {
 			c.wantAlive()
 			idleSince := time.Now()
 			c.readGoaway()
-			if idle := time.Since(idleSince).Round(time.Second); idle != gate.CrowdedIdleTimeout {
+			if idle := time.Since(idleSince).Round(time.Second / 2); idle != gate.CrowdedIdleTimeout {
 				t.Errorf("%s: GOAWAY after %v, want %v", name, idle, gate.CrowdedIdleTimeout)
 			}
 			if tt.drain {
@@ -38,7 +38,7 @@ func TestIdleConnectionsMakeWay(t *testing.T) {
 				e.gate.Connections.Drain(false)
 			}
 			c.wantClosed(codeNoError)
-			if idle := time.Since(idleSince).Round(time.Second); idle != tt.closedAfter {
+			if idle := time.Since(idleSince).Round(time.Second / 2); idle != tt.closedAfter {
 				t.Errorf("%s: closed after %v, want %v", name, idle, tt.closedAfter)
 			}
 			crowded, ordinary := e.stats.IdleCrowded.Load(), e.stats.IdleClosed.Load()
