@@ -44,7 +44,7 @@ func probeWithdrawnPage(_ dice, s *comboSite) {
 	s.host.add(`cache: {stale_if_error: 1h}`)
 	s.serve(comboResource{path: "/post", beforeProbes: func(s *comboScenario) {
 		s.await("not a hit", func() bool { // the first line may be another node's miss
-			return strings.Contains(strings.Join(s.send(guestC).Header["Cache-Status"], ","), "; hit")
+			return s.send(guestC).isHit()
 		})
 		s.purgeBy("soft purge") // from now on, the oracle rejects the stored version
 		s.send(guestC.with(outageHeader, "404"), guestC.with(outageHeader, "503"))

@@ -290,7 +290,10 @@ func (s *comboScenario) await(problem string, step func() bool) bool {
 	return true
 }
 
-func (r *comboResponse) isHit() bool { return strings.Contains(r.Header.Get("Cache-Status"), "; hit") }
+// isHit reports whether any node had a hit. Each node adds a line of its own.
+func (r *comboResponse) isHit() bool {
+	return strings.Contains(strings.Join(r.Header.Values("Cache-Status"), ","), "; hit")
+}
 
 // constantVariant returns a comboResource.expectedVariant function with a constant variant.
 func constantVariant(variant string) func(*comboVisit) string {
