@@ -46,8 +46,12 @@ func (c *agingCluster) checkResourceUsage(young processUsage) {
 		c.awaitWithinLimits(n, func() (excess []string) {
 			old := c.usage(n)
 			for name, value := range old {
-				if value > young[name]+cmp.Or(slack[name], 8) {
-					excess = append(excess, fmt.Sprintf("%s: %d, and %d when young", name, value, young[name]))
+				limit := young[name] + cmp.Or(slack[name], 8)
+				if name == "series of edge_cluster_member_unreachable" {
+					limit = c.knownMembersMax()
+				}
+				if value > limit {
+					excess = append(excess, fmt.Sprintf("%s: %d, want at most %d", name, value, limit))
 				}
 			}
 			return excess
@@ -67,6 +71,11 @@ func (c *agingCluster) checkResourceUsage(young processUsage) {
 		}
 		c.awaitWithinLimits(n, func() []string { return c.excessFiles(n) })
 	}
+}
+
+// knownMembersMax returns how many members a node may know. It keeps departed ones for three days.
+func (c *agingCluster) knownMembersMax() int {
+	return min(len(c.nodes)+c.stepCounts["replace"], 256)
 }
 
 // awaitWithinLimits polls until excess returns nothing, which gives background cleanup time to run. It
@@ -130,7 +139,7 @@ type fileLimit struct {
 
 func (c *agingCluster) fileLimits() []fileLimit {
 	const kiB, miB = 1 << 10, 1 << 20
-	everJoined, state := len(c.nodes)+c.stepCounts["replace"], 4*kiB+40*min(c.stepCounts["publish"], 1000) // a site's state lists its changes
+	state := 4*kiB + 40*min(c.stepCounts["publish"], 1000) // a site's state lists its changes
 	age, steps := time.Since(testsBegan), 0
 	for _, count := range c.stepCounts {
 		steps += count
@@ -139,7 +148,7 @@ func (c *agingCluster) fileLimits() []fileLimit {
 		{`edge\.lock|restart\.sock|admin\.addr|admin\.token|warm|cluster/boot`, 6, 200},
 		{`hostkeys\.json|invalidations|(cluster/)?facts`, 3, 2 * kiB},
 		{`audit\.log(\.1)?`, 2, min(32*miB, 64*kiB+3*kiB*(len(c.purgeIDs)+c.stepCounts["publish"]+c.stepCounts["reload"]+c.stepCounts["measure"]))},
-		{`cluster/peers\.json`, 1, 400 * min(everJoined, 256)}, // departed nodes are kept for three days
+		{`cluster/peers\.json`, 1, 400 * c.knownMembersMax()},
 		{`cache/[a-z]+`, 3, 4 * kiB},
 		{`cache/.*\.seg`, 2, 16 * miB}, // the cache is empty
 		// Each process writes a record every five minutes, and up to three as it ends.
