@@ -5,22 +5,35 @@ package cache
 import (
 	"net/http"
 
+	"edgecdn/cache/cachekey"
 	"edgecdn/cache/policy"
 )
 
+// beginHead registers a HEAD as in flight before it is forwarded, or returns nil if its response cannot update a
+// stored one. The caller unregisters it.
+func (x *exchange) beginHead() *fill {
+	r := x.r
+	if r.Method != http.MethodHead || r.Route.Bypass || !cachekey.IsKeyable(r) || cachekey.ResponseIsNotForKey(r) ||
+		cachekey.NormalizesHeader(r) || hasGraphQLCookie(r) {
+		return nil
+	}
+	return x.beginPassedFill()
+}
+
 // updateFromHead updates the stored response if a HEAD response matches it, and otherwise deletes it.
-// It reports whether the response was updated. began is the stamp of the request.
-func (x *exchange) updateFromHead(resp *http.Response, got *policy.Received, began int64) (updated bool) {
+// It reports whether the response was updated. f is from beginHead.
+func (x *exchange) updateFromHead(f *fill, resp *http.Response, got *policy.Received) (updated bool) {
 	c, r := x.cache, x.r
-	f := c.newFill(r, x.arrivalOrder)
-	f.lookup, f.began = c.find(r), began
+	f.lookup = c.find(r)
 	defer f.lookup.close()
 	p := f.lookup.resp
 	if p == nil || p.Status() != http.StatusOK || got.Code != http.StatusOK || policy.MustDecompress(r, p) ||
-		!x.conds.MayShare(p) || c.excludesByCookies(r, p) || c.fetchedAt(f.lookup.stored) > began {
+		!x.conds.MayShare(p) || c.excludesByCookies(r, p) || c.fetchedAt(f.lookup.stored) > f.began {
 		return false // the HEAD response cannot be compared with the stored one
 	}
+	c.mu.Lock()
 	f.order = max(f.order, f.lookup.stored.Meta().Order)
+	c.mu.Unlock()
 	size := p.Size()
 	if !p.Sliced() {
 		size = f.lookup.stored.Meta().Length

@@ -16,17 +16,12 @@ import (
 // beginPost registers a POST as in flight before it is sent, or returns nil if its response cannot be
 // stored. The caller unregisters it.
 func (x *exchange) beginPost() *fill {
-	c, r := x.cache, x.r
+	r := x.r
 	if r.Method != http.MethodPost || r.Route.Bypass || r.Route.GraphQL || !cachekey.IsKeyable(r) ||
 		cachekey.ResponseIsNotForKey(r) || cachekey.NormalizesHeader(r) {
 		return nil
 	}
-	f := c.newFill(r, x.arrivalOrder)
-	f.lookup.primaryKey, f.began = string(cachekey.Append(nil, r)), c.stamp()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.trackInFlight(f)
-	return f
+	return x.beginPassedFill()
 }
 
 // storePost starts storing a POST response under the GET's key, or returns nil. The caller reads the body

@@ -22,6 +22,9 @@ const (
 // NeedsSweep reports whether there are purges or invalidations that no sweep has passed.
 func (t *Table) NeedsSweep() bool { return t.purges.newestEntry() > t.purges.lastPassOrder.Load() }
 
+// LastPassOrder returns the order up to which a sweep has applied the purges to all stored objects.
+func (t *Table) LastPassOrder() uint64 { return t.purges.lastPassOrder.Load() }
+
 // Sweep makes one pass over the store, throttled unless hurry reports true. It returns the pause before
 // the next. Calls must not overlap.
 func (t *Table) Sweep(ctx context.Context, hurry func() bool) (pause time.Duration, err error) {
