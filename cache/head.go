@@ -28,12 +28,10 @@ func (x *exchange) updateFromHead(f *fill, resp *http.Response, got *policy.Rece
 	defer f.lookup.close()
 	p := f.lookup.resp
 	if p == nil || p.Status() != http.StatusOK || got.Code != http.StatusOK || policy.MustDecompress(r, p) ||
-		!x.conds.MayShare(p) || c.excludesByCookies(r, p) || c.fetchedAt(f.lookup.stored) > f.began {
+		!x.conds.MayShare(p) || c.excludesByCookies(r, p) || c.fetchedAt(f.lookup.stored) > f.began ||
+		f.lookup.stored.Meta().Order > f.order {
 		return false // the HEAD response cannot be compared with the stored one
 	}
-	c.mu.Lock()
-	f.order = max(f.order, f.lookup.stored.Meta().Order)
-	c.mu.Unlock()
 	size := p.Size()
 	if !p.Sliced() {
 		size = f.lookup.stored.Meta().Length

@@ -28,7 +28,7 @@ func (x *exchange) beginPost() *fill {
 // through the result and calls end.
 func (f *fill) storePost(resp *http.Response, got *policy.Received) *storingBody {
 	c, r := f.cache, f.request
-	if !representsTarget(c, r, got) {
+	if f.superseded.Load() || !representsTarget(c, r, got) {
 		return nil
 	}
 	_, withinLimits := policy.Groups(got.Fields, r.Route.Groups)
@@ -38,7 +38,7 @@ func (f *fill) storePost(resp *http.Response, got *policy.Received) *storingBody
 	}
 	fd := c.find(r)
 	fd.close()
-	f.lookup.key, f.lookup.resp, f.lookup.varyMarker = fd.key, fd.resp, fd.varyMarker // primary stays unchanged: other goroutines read it
+	f.lookup.key, f.lookup.resp, f.lookup.varyMarker = fd.key, fd.resp, fd.varyMarker
 	p := got.Response(r.Route)
 	f.chooseKey(p)
 	meta := f.meta(p, resp.ContentLength)

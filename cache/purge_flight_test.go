@@ -175,3 +175,27 @@ func TestFollowerDetectsSweptPurge(t *testing.T) {
 		}
 	})
 }
+
+// A revalidation that starts again after a purge keeps its stamp, which is earlier than that of the HEAD.
+func TestForwardedHeadDoesNotUpdateResponseFromAfterPurge(t *testing.T) {
+	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
+		const header = "Cache-Control: max-age=600\nETag: \"1\"\n"
+		b := newFixture(t, route.Host{}, disk)
+		b.setOrigin(scriptedResponse([]byte("200\n" + header + "X-Version: old\n\npage")))
+		b.get("/a", "")
+		time.Sleep(601 * time.Second)
+		var requests sync.WaitGroup
+		b.setOrigin(scriptedResponse([]byte("304\n" + header + "X-Delay: 2s\n\n")))
+		requests.Go(func() { b.get("/a", "") })
+		synctest.Wait()
+		b.setOrigin(scriptedResponse([]byte("200\n" + header + "X-Version: old\nX-Delay: 5s\n\npage")))
+		requests.Go(func() { b.do(t.Context(), b.request("HEAD", "/a", message.Field{"if-match", `"0"`})) })
+		synctest.Wait()
+		b.setOrigin(scriptedResponse([]byte("200\n" + header + "X-Version: new\n\npage")))
+		b.purge(hardHostPurge)
+		requests.Wait()
+		if got := b.get("/a", "").sentHeader.Get("X-Version"); got != "new" {
+			t.Errorf("X-Version is %q, want new", got)
+		}
+	})
+}

@@ -188,10 +188,14 @@ func TestSweepDuringSlowPostDoesNotUndoPurge(t *testing.T) {
 				b := newFixture(t, route.Host{}, false)
 				b.setOrigin(scriptedResponse(fmt.Appendf(nil, "%sContent-Location: /a\nCache-Group-Invalidation: \"g\"\nX-Delay: %v\n\nposted", header, tt.delay)))
 				var post sync.WaitGroup
-				post.Go(func() { b.do(t.Context(), b.request("POST", "/a")) })
+				r := b.request("POST", "/a")
+				post.Go(func() { b.do(t.Context(), r) })
 				synctest.Wait()
 				b.purge(tt.purge)
 				post.Wait()
+				if want := tt.want == "posted"; r.Outcome.Stored != want {
+					t.Errorf("Cache-Status says stored: %v, want %v", r.Outcome.Stored, want)
+				}
 				b.setOrigin(scriptedResponse([]byte(header + "\nnew")))
 				if got := b.get("/a", "").body.String(); got != tt.want {
 					t.Errorf("got %q, want %q", got, tt.want)
