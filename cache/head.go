@@ -30,7 +30,7 @@ func (x *exchange) updateFromHead(f *fill, resp *http.Response, got *policy.Rece
 	if p == nil || p.Status() != http.StatusOK || got.Code != http.StatusOK || policy.MustDecompress(r, p) ||
 		!x.conds.MayShare(p) || c.excludesByCookies(r, p) || c.fetchedAt(f.lookup.stored) > f.began ||
 		f.lookup.stored.Meta().Order > f.order {
-		return false // the HEAD response cannot be compared with the stored one
+		return false // the stored response cannot be compared with the HEAD response, or may be newer
 	}
 	size := p.Size()
 	if !p.Sliced() {

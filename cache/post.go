@@ -25,7 +25,7 @@ func (x *exchange) beginPost() *fill {
 }
 
 // storePost starts storing a POST response under the GET's key, or returns nil. The caller reads the body
-// through the result and calls end.
+// through the result and calls commitIfComplete.
 func (f *fill) storePost(resp *http.Response, got *policy.Received) *storingBody {
 	c, r := f.cache, f.request
 	if f.superseded.Load() || !representsTarget(c, r, got) {
