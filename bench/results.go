@@ -54,7 +54,11 @@ func (r *result) markdown(common *result) string {
 	if common != nil {
 		command = strings.TrimSuffix(command, common.timingFlags())
 	}
-	fmt.Fprintf(&b, "\n`%s`", command)
+	if command == "" {
+		b.WriteString("\n`make bench` does not repeat this")
+	} else {
+		fmt.Fprintf(&b, "\n`%s`", command)
+	}
 	if conditions := r.conditions(common); conditions != "" {
 		fmt.Fprintf(&b, " (%s)", conditions)
 	}
