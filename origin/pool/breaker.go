@@ -31,7 +31,7 @@ func (s breakerState) String() string { return breakerNames[s] }
 // breaker is guarded by its pool's lock. The zero value is closed.
 type breaker struct {
 	state               breakerState
-	consecutiveFailures int           // consecutive failures while closed
+	consecutiveFailures int           // those that the endpoint was blamed for, while closed
 	window              outcomeWindow // recent outcomes while closed
 	openUntil           time.Time     // end of the pause; see neededTrial for earlier trials
 	openCount           int           // times opened since it was last closed
@@ -40,7 +40,7 @@ type breaker struct {
 	lastTrial           time.Time     // when the latest trial began
 	lastTrialSucceeded  bool          // a trial has succeeded since then
 	timesAvoided        int           // requests that have avoided a due trial since then
-	wasLastUsable       bool          // opened on the last usable endpoint; the first response closes it
+	restricted          bool          // opened on the last endpoint in service; the first response closes it
 }
 
 // trialDue reports whether a trial request may start now.
@@ -117,11 +117,6 @@ func (b *breaker) reachedFailureRatio(now time.Time, cfg *Breaker) bool {
 	return total >= cfg.Requests && bad*100 >= total*cfg.Ratio
 }
 
-// isFailing reports whether the last request failed or the failure ratio has reached its threshold.
-func (b *breaker) isFailing(now time.Time, c *Breaker) bool {
-	return b.consecutiveFailures > 0 || b.reachedFailureRatio(now, c)
-}
-
 // open opens the breaker. The duration doubles each time, and has jitter so that nodes and endpoints do
 // not retry together.
 func (b *breaker) open(now time.Time, cfg *Breaker) {
@@ -132,7 +127,11 @@ func (b *breaker) open(now time.Time, cfg *Breaker) {
 			break
 		}
 	}
-	b.state, b.consecutiveFailures, b.trialsSucceeded, b.window, b.wasLastUsable = breakerOpen, 0, 0, outcomeWindow{}, false
+	b.state = breakerOpen
+	b.consecutiveFailures = 0
+	b.trialsSucceeded = 0
+	b.window = outcomeWindow{}
+	b.restricted = false
 	b.openCount = min(b.openCount+1, 32)
 	b.openUntil = now.Add(jitter(d))
 }

@@ -5,52 +5,9 @@ package pool
 import (
 	"math"
 	"math/rand/v2"
-	"net/http"
 	"slices"
 	"time"
 )
-
-// endpoint is the state of one address. All fields but address are guarded by Pool.mu.
-type endpoint struct {
-	address             string
-	name                *Name
-	spec                Endpoint
-	discovered          bool // found through DNS
-	inflight            int
-	picks               uint64
-	failures            uint64
-	consecutiveFailures int
-	failedURLs          failedURLs
-	errors              errorStreak
-	lastErr             error     // error of the last failure; may be nil
-	failedAt, probedAt  time.Time // of the last failed request and the last health check
-	failedSlowly        bool      // that request took at least slowFailureMin
-	currentWeight       int64     // for smooth weighted round robin
-	latency             latency
-	breaker             breaker
-	unresponsive        unresponsivePeriod
-	outages             outageCounts
-	removed             bool // no longer in the pool
-
-	lastResponse time.Time
-	firstCheck   *firstCheck // nil after the first check, or if health checks are off
-
-	healthy         bool // according to health checks
-	probed          bool
-	healthChangedAt time.Time // when healthy last changed, or when the endpoint was added
-	contraryProbes  int       // consecutive probes that contradict healthy
-	probeErr        string
-	freeze          freeze
-	slowStartBegan  time.Time // when slow start began; zero if not in slow start
-	// generation is Pool.generation at the time the endpoint was added, or 0 once it has recovered from
-	// an outage.
-	generation int
-}
-
-// isInService reports whether e may get any request, not only trials.
-func (e *endpoint) isInService() bool {
-	return e.healthy && *e.spec.Weight > 0 && e.breaker.state == breakerClosed
-}
 
 // pickKind describes how an endpoint was chosen.
 type pickKind uint8
@@ -106,7 +63,7 @@ func (p *Pool) bestTier(now time.Time, hint Hint, tryAll, lastResort bool) []*en
 		if !tryAll && !e.healthy || !lastResort && p.isLastResort(now, &hint, e) {
 			continue
 		}
-		if !tryAll && e.breaker.state != breakerClosed {
+		if !tryAll && e.isEjected() {
 			if ok, _ := p.breakerAdmits(now, e, hint.URL); !ok {
 				continue
 			}
@@ -133,7 +90,7 @@ func (p *Pool) choose(now time.Time, hint Hint) (*endpoint, pickKind) {
 		if e == nil {
 			e = p.pickByPolicy(now, hint, list)
 		}
-		if e.breaker.state != breakerClosed {
+		if e.isEjected() {
 			return e, pickForced
 		}
 		return e, pickNormal
@@ -144,7 +101,7 @@ func (p *Pool) choose(now time.Time, hint Hint) (*endpoint, pickKind) {
 	closed := list[:0:0]
 	for _, e := range list {
 		trial := false
-		if e.breaker.state != breakerClosed {
+		if e.isEjected() {
 			_, trial = p.breakerAdmits(now, e, hint.URL)
 		}
 		switch {
@@ -244,9 +201,9 @@ func (p *Pool) leastConnections(now time.Time, list []*endpoint) *endpoint {
 			}
 		}
 	}
-	if best.errors.isLong() {
+	if best.errorStreak.isLong() {
 		drawn := p.pickWeighted(now, list, p.totalWeight(now, list), nil)
-		if best.errors.isWorseThan(drawn.errors) {
+		if best.errorStreak.isWorseThan(drawn.errorStreak) {
 			return drawn
 		}
 	}
@@ -259,7 +216,7 @@ func (p *Pool) pickByEWMA(now time.Time, list []*endpoint) *endpoint {
 	total := p.totalWeight(now, list)
 	a := p.pickWeighted(now, list, total, nil)
 	b := p.pickWeighted(now, list, total-p.effectiveWeight(now, a), a)
-	if !b.errors.isWorseThan(a.errors) && b.latency.cost(now, b.inflight) < a.latency.cost(now, a.inflight) {
+	if !b.errorStreak.isWorseThan(a.errorStreak) && b.latency.cost(now, b.inflight) < a.latency.cost(now, a.inflight) {
 		return b
 	}
 	return a
@@ -271,40 +228,6 @@ func (p *Pool) totalWeight(now time.Time, list []*endpoint) float64 {
 		total += p.effectiveWeight(now, e)
 	}
 	return total
-}
-
-// errorStreak counts an endpoint's consecutive responses with an error status, even if they are no failures. Errors
-// are quick, so the policies that compare endpoints would otherwise prefer a broken one.
-type errorStreak struct {
-	length int
-	status int // of the latest response
-}
-
-// A working endpoint rarely sends this many errors in a row.
-const (
-	longServerErrorStreak = 5
-	longClientErrorStreak = 50
-)
-
-func (s *errorStreak) observe(status int) {
-	s.status = status
-	s.length++
-	if status < http.StatusBadRequest {
-		s.length = 0
-	}
-}
-
-func (s errorStreak) isLong() bool {
-	if s.status >= http.StatusInternalServerError {
-		return s.length >= longServerErrorStreak
-	}
-	return s.length >= longClientErrorStreak
-}
-
-// isWorseThan reports whether the endpoint must win no comparison with another, which limits it to its share by
-// weight. If the other sends the same errors, the requests are the cause.
-func (s errorStreak) isWorseThan(other errorStreak) bool {
-	return s.isLong() && (other.status != s.status || other.length < longServerErrorStreak)
 }
 
 // pickWeighted picks a random endpoint other than exclude, by weight. total is the sum of the weights

@@ -115,18 +115,16 @@ func (l *Lease) Observe(o Outcome) {
 		p.endTrial(e)
 	}
 	if o.Status != 0 {
-		e.errors.observe(o.Status)
+		e.errorStreak.observe(o.Status)
 	}
 	if !o.Canceled {
 		if o.Failed {
 			e.failures++
-			e.consecutiveFailures++
 			e.lastErr, e.failedAt = o.Err, now
 			e.failedSlowly = o.Latency >= slowFailureMin
-			e.failedURLs.recordFailure(now, p.cfg.Breaker.Window, l.user.URL)
+			e.failureStreak.recordFailure(now, p.cfg.Breaker.Window, l.user.URL)
 		} else {
-			e.consecutiveFailures = 0
-			e.failedURLs.recordSuccess(now, l.user.URL)
+			e.failureStreak.recordSuccess(now, l.user.URL)
 		}
 		if !l.outcomeReported || o.Failed {
 			p.recordOutcome(now, l, o)

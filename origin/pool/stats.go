@@ -93,7 +93,7 @@ func (p *Pool) State() State {
 		state := EndpointState{
 			Address: e.address, Weight: *e.spec.Weight, Priority: e.spec.Priority, Discovered: e.discovered,
 			Up: e.healthy, Probed: e.probed, ProbeError: e.probeErr, ProbedAt: e.probedAt, FailedAt: e.failedAt, Since: e.healthChangedAt,
-			Breaker: e.breaker.state.String(), Active: e.inflight, Requests: e.picks, Failures: e.failures, InRow: e.consecutiveFailures, LastError: errorText(e.lastErr),
+			Breaker: e.breaker.state.String(), Active: e.inflight, Requests: e.picks, Failures: e.failures, InRow: e.failureStreak.length, LastError: errorText(e.lastErr),
 			Latency: e.latency.value, Share: p.effectiveWeight(now, e) / max(float64(*e.spec.Weight), 1),
 		}
 		if e.breaker.state == breakerOpen {

@@ -1,6 +1,6 @@
 package pool
 
-// trials.go decides which requests test an endpoint whose breaker is not closed, and which wait for the result.
+// trials.go decides which requests test an ejected endpoint, and which wait for the result.
 //
 // A breaker's growing pauses protect requests only while another endpoint can serve them. While nothing works, a
 // failed endpoint gets a trial every Breaker.Open, and a health check every neededProbePause (health.go).
@@ -64,7 +64,7 @@ func (p *Pool) isReadyForTrial(now time.Time, hint *Hint, e *endpoint) bool {
 	if !e.needsTrials() || now.Sub(e.failedAt) < p.cfg.Breaker.Open || slices.Contains(hint.Avoid, e.address) {
 		return false
 	}
-	if e.breaker.wasLastUsable {
+	if e.breaker.restricted {
 		admitted, _ := p.breakerAdmits(now, e, hint.URL)
 		return admitted
 	}
@@ -80,7 +80,7 @@ func (p *Pool) isTurnOfEndpointInService(t time.Time) bool {
 
 // needsTrials reports whether only its breaker keeps e out of service.
 func (e *endpoint) needsTrials() bool {
-	return e.healthy && *e.spec.Weight > 0 && e.breaker.state != breakerClosed
+	return e.healthy && *e.spec.Weight > 0 && e.isEjected()
 }
 
 // lastTried returns when e last failed or began a trial.

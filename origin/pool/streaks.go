@@ -1,0 +1,92 @@
+package pool
+
+// streaks.go has three records of an endpoint's latest bad results. They differ in what ends them:
+//
+//	silence        any response
+//	failureStreak  a response that is no failure
+//	errorStreak    a status below 400
+
+import (
+	"net/http"
+	"time"
+)
+
+// silence is a period in which an endpoint has not responded to any request.
+type silence struct {
+	since        time.Time // time of the first failure; zero while the endpoint responds
+	firstURL     uint64    // URL of the first failure
+	endpointWide bool      // other URLs have failed too, or a connection attempt failed
+}
+
+func (s *silence) recordFailure(now time.Time, url uint64, connected bool) {
+	if s.since.IsZero() {
+		s.since = now
+		s.firstURL = url
+	}
+	if url != s.firstURL || !connected {
+		s.endpointWide = true
+	}
+}
+
+func (s *silence) hasLasted(now time.Time, span time.Duration) bool {
+	return !s.since.IsZero() && now.Sub(s.since) >= span
+}
+
+// failureStreak is an endpoint's failures since its last success, whether or not its breaker counts them.
+type failureStreak struct {
+	length      int
+	lastSuccess time.Time
+	servedURL   uint64 // URL of the last success
+	firstURL    uint64 // URL of the first failure
+	// endpointWide means that one URL does not explain the failures: others have failed too, it is servedURL, or
+	// nothing has succeeded for a long time.
+	endpointWide bool
+}
+
+func (s *failureStreak) recordSuccess(now time.Time, url uint64) {
+	*s = failureStreak{lastSuccess: now, servedURL: url}
+}
+
+func (s *failureStreak) recordFailure(now time.Time, span time.Duration, url uint64) {
+	if s.length == 0 {
+		s.firstURL = url
+	}
+	s.length++
+	if url != s.firstURL || url == s.servedURL || now.Sub(s.lastSuccess) >= span {
+		s.endpointWide = true
+	}
+}
+
+// errorStreak counts an endpoint's consecutive responses with an error status, even if they are no failures. Errors
+// are quick, so the policies that compare endpoints would otherwise prefer a broken one.
+type errorStreak struct {
+	length int
+	status int // of the latest response
+}
+
+// A working endpoint rarely sends this many errors in a row.
+const (
+	longServerErrorStreak = 5
+	longClientErrorStreak = 50
+)
+
+func (s *errorStreak) observe(status int) {
+	s.status = status
+	s.length++
+	if status < http.StatusBadRequest {
+		s.length = 0
+	}
+}
+
+func (s errorStreak) isLong() bool {
+	if s.status >= http.StatusInternalServerError {
+		return s.length >= longServerErrorStreak
+	}
+	return s.length >= longClientErrorStreak
+}
+
+// isWorseThan reports whether the endpoint must win no comparison with another, which limits it to its share by
+// weight. If the other sends the same errors, the requests are the cause.
+func (s errorStreak) isWorseThan(other errorStreak) bool {
+	return s.isLong() && (other.status != s.status || other.length < longServerErrorStreak)
+}
