@@ -74,8 +74,7 @@ ssh_args = -F /dev/null -o ControlMaster=auto -o ControlPersist=60s -o UserKnown
 		for _, name := range []string{"key", "key.pub"} {
 			writeFile(t, n.path("/run/"+name), readText(t, filepath.Join(f.dir, name)))
 		}
-		n.sh(t, `chmod 600 /run/key; mkdir -p /run/sshd; rm -f /run/nologin
-usermod -p '*' root
+		n.sh(t, forgetHostSSH+`chmod 600 /run/key
 /usr/sbin/sshd -f /dev/null -h /run/key -o AuthorizedKeysFile=/run/key.pub -o StrictModes=no -o 'Subsystem sftp internal-sftp'`)
 		f.nodes = append(f.nodes, n)
 	}

@@ -73,16 +73,14 @@ func (m *manual) bootCopiedCluster(t *testing.T) *copiedCluster {
 			"127.0.0.1 localhost cdn.example.com cdn.example.org static.customer.example\n")
 		n.writeFile(t, "/etc/ssh/ssh_config", "IdentityFile /run/test/key\nBatchMode yes\n"+
 			"StrictHostKeyChecking no\nUserKnownHostsFile /dev/null\nLogLevel error\n")
-		n.run(t, "/", fmt.Sprintf(`hostname cdn%d.example.net
-chmod 755 /usr/local/bin/edge; chmod 600 /run/test/key; mkdir -p /run/sshd
+		n.run(t, "/", forgetHostSSH+fmt.Sprintf(`hostname cdn%d.example.net
+chmod 755 /usr/local/bin/edge; chmod 600 /run/test/key
 systemd-sysusers; systemctl daemon-reload
 systemd-run /usr/sbin/sshd -D -f /dev/null -h /run/test/key \
 	-oAuthorizedKeysFile=/run/test/key.pub -oStrictModes=no`, i))
 		c.nodes = append(c.nodes, n)
 	}
-	eventually(t, "SSH works", func() bool {
-		return c.nodes[0].machine.command("/", "ssh 192.0.2.2 true; ssh 192.0.2.3 true").Run() == nil
-	})
+	c.nodes[0].machine.awaitSSH(t, "192.0.2.2", "192.0.2.3")
 	return c
 }
 
