@@ -3,47 +3,47 @@ package h3
 import (
 	"net/http"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/quic-go/quic-go"
 
 	"edgecdn/server/gate"
 	"edgecdn/server/wiretest"
 )
 
 // The connection is older than the crowd. A request that waits is not idle, however long it takes.
+// GOAWAY comes only with the close, because Chromium would keep the connection and open another.
 func TestIdleConnectionsMakeWay(t *testing.T) {
-	const stall = 15 * time.Second
+	const ordinary = 18 * time.Second
 	for name, tt := range map[string]struct {
-		drain       bool
-		closedAfter time.Duration
+		stall, want time.Duration
+		early       uint64
 	}{
-		"the client has time to read": {false, stall},
-		"a drain does not wait":       {true, gate.CrowdedIdleTimeout + lingerTime},
+		"the client has time to read": {15 * time.Second, 15 * time.Second, 1},
+		"a short stall_timeout":       {time.Second, gate.CrowdedIdleTimeout, 1},
+		"a long stall_timeout":        {time.Minute, ordinary, 0},
 	} {
 		runInSynctest(t, func(t *testing.T, n *network) {
-			slow := func(http.ResponseWriter, *http.Request) { time.Sleep(gate.CrowdedIdleTimeout + time.Second) }
-			e := start(t, setup{network: n, limits: gate.Limits{Connections: 4, StallTimeout: stall}, handler: slow})
-			c := newRawConn(t, e.dial())
+			slow := func(http.ResponseWriter, *http.Request) { time.Sleep(tt.want + time.Second) }
+			limits := gate.Limits{Connections: 4, StallTimeout: tt.stall, IdleTimeout: ordinary}
+			e := start(t, setup{network: n, limits: limits, handler: slow})
+			c := newRawConn(t, e.dial(func(q *quic.Config) { q.KeepAlivePeriod = time.Second }))
 			c.wantAlive()
 			wiretest.Crowd(t, e.gate)
 			c.wantAlive()
 			c.wantAlive()
 			idleSince := time.Now()
 			c.readGoaway()
-			if idle := time.Since(idleSince).Round(time.Second / 2); idle != gate.CrowdedIdleTimeout {
-				t.Errorf("%s: GOAWAY after %v, want %v", name, idle, gate.CrowdedIdleTimeout)
-			}
-			if tt.drain {
-				synctest.Wait()
-				e.gate.Connections.Drain(false)
+			if idle := time.Since(idleSince).Round(time.Second / 2); idle != tt.want {
+				t.Errorf("%s: GOAWAY after %v, want %v", name, idle, tt.want)
 			}
 			c.wantClosed(codeNoError)
-			if idle := time.Since(idleSince).Round(time.Second / 2); idle != tt.closedAfter {
-				t.Errorf("%s: closed after %v, want %v", name, idle, tt.closedAfter)
+			if idle := time.Since(idleSince); idle > tt.want+lingerTime {
+				t.Errorf("%s: closed after %v, want at most %v", name, idle, tt.want+lingerTime)
 			}
-			crowded, ordinary := e.stats.IdleCrowded.Load(), e.stats.IdleClosed.Load()
-			if crowded != 1 || ordinary != 0 {
-				t.Errorf("%s: %d early and %d ordinary timeouts are counted, want 1 and 0", name, crowded, ordinary)
+			early, late := e.stats.IdleCrowded.Load(), e.stats.IdleClosed.Load()
+			if early != tt.early || late != 1-tt.early {
+				t.Errorf("%s: %d early and %d ordinary timeouts, want %d and %d", name, early, late, tt.early, 1-tt.early)
 			}
 		})
 	}
