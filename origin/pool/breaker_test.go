@@ -3,6 +3,8 @@ package pool
 import (
 	"context"
 	"errors"
+	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -180,6 +182,36 @@ func TestPanicThreshold(t *testing.T) {
 			want(t, e.Address, e.Breaker, "closed")
 		}
 	})
+}
+
+func TestPanicThresholdIgnoresWeightZero(t *testing.T) {
+	for name, tt := range map[string]struct {
+		weights   []int
+		healthy   []bool
+		openShare int
+		want      string // the endpoints that get requests
+	}{
+		"a healthy spare":  {[]int{1, 0}, []bool{false, true}, 99, "a:1"},
+		"failing spares":   {[]int{1, 1, 0, 0}, []bool{true, false, false, false}, 50, "a:1"},
+		"a spare and both": {[]int{1, 1, 0}, []bool{false, false, true}, 99, "a:1 b:1"},
+	} {
+		cfg := staticConfig(len(tt.weights))
+		cfg.Policy = PolicyRoundRobin
+		cfg.Breaker.OpenShare = tt.openShare
+		for i, weight := range tt.weights {
+			cfg.Endpoints[i].Weight = new(weight)
+		}
+		p := newTestPool(t, cfg)
+		for i, healthy := range tt.healthy {
+			p.endpoints[i].healthy = healthy
+		}
+		var picked []string
+		for range 10 {
+			picked = append(picked, sendRequest(t, p, Hint{}, outcomeSuccess))
+		}
+		slices.Sort(picked)
+		want(t, name, strings.Join(slices.Compact(picked), " "), tt.want)
+	}
 }
 
 // By default, if all breakers are open, Pick fails immediately.

@@ -22,13 +22,7 @@ const (
 // tryAll reports that too many endpoints are unusable, so health and breakers were ignored. Called with
 // mu held.
 func (p *Pool) candidates(now time.Time, hint Hint) (list []*endpoint, tryAll bool) {
-	unusable := 0
-	for _, e := range p.endpoints {
-		if !e.healthy || e.breaker.state != breakerClosed {
-			unusable++
-		}
-	}
-	tryAll = unusable*100 > p.cfg.Breaker.OpenShare*len(p.endpoints)
+	tryAll = p.exceedsOpenShare()
 	if e := p.neededTrial(now, &hint); e != nil && !tryAll {
 		p.candidateBuf = append(p.candidateBuf[:0], e)
 		return p.candidateBuf, false
@@ -42,6 +36,22 @@ func (p *Pool) candidates(now time.Time, hint Hint) (list []*endpoint, tryAll bo
 		}
 		hint.Avoid = nil
 	}
+}
+
+// exceedsOpenShare reports whether more than breaker.open_share of the endpoints are out of service. Those with
+// weight 0 do not count, because they get no requests in any case. Called with mu held.
+func (p *Pool) exceedsOpenShare() bool {
+	weighted, outOfService := 0, 0
+	for _, e := range p.endpoints {
+		if *e.spec.Weight == 0 {
+			continue
+		}
+		weighted++
+		if !e.isInService() {
+			outOfService++
+		}
+	}
+	return outOfService*100 > p.cfg.Breaker.OpenShare*weighted
 }
 
 // isLastResort reports whether an endpoint is only a last resort for this request, whatever its

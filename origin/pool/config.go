@@ -125,7 +125,7 @@ type Breaker struct {
 	// it. Default: 3.
 	Trials int `yaml:"trials"`
 	// Panic threshold: if more than this percentage of endpoints is unavailable, all endpoints get
-	// traffic. Default: 100.
+	// traffic. Those with weight 0 do not count. Default: 100.
 	OpenShare int `yaml:"open_share"`
 }
 
