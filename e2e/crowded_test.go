@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"fmt"
 	"testing"
 
 	"edgecdn/server/gate"
@@ -10,10 +11,10 @@ import (
 func TestLongLivedRequestsOnCrowdedNode(t *testing.T) {
 	full(t)
 	o := startLongLivedOrigin(t, false)
-	limits := "limits: {connections: 60, header_timeout: " + gate.CrowdedIdleTimeout.String() + "}"
+	limits := fmt.Sprintf("limits: {connections: 80, header_timeout: %v, stall_timeout: %[1]v}", gate.CrowdedIdleTimeout)
 	n := longLivedConfig{server: limits}.start(t, o.URL)
 	var sockets, events []*duplexStream
-	for range 46 { // over three quarters of the limit
+	for range 70 { // with the next six, over 15/16 of the limit
 		sockets = append(sockets, openWebSocket(t, n, "h1", "/gorilla"))
 	}
 	for _, protocol := range []string{"h1s", "h2", "h3"} {

@@ -43,7 +43,12 @@ func (r *Connections) updateCrowded() {
 	open, fitting := int64(r.openCount), r.gate.memoryLimits.connections.Load()
 	allowed := min(int64(r.gate.Limits().Connections), fitting)
 	r.crowded.Store(4*open > 3*allowed && open <= fitting)
+	r.nearlyFull.Store(16*open > 15*allowed && open <= fitting)
 }
+
+// NearlyFull reports whether a crowded node has less than a sixteenth of its connections left. Only then do
+// HTTP/1.1 connections make way, because a request that meets their close is lost.
+func (r *Connections) NearlyFull() bool { return r.nearlyFull.Load() }
 
 // UnackedBytes returns how many bytes TCP still holds for the client of c. If c is closed before they have
 // arrived, the client's next bytes cause a reset, which discards them.

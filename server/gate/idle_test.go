@@ -38,6 +38,33 @@ func TestIdleTimeout(t *testing.T) {
 	}
 }
 
+func TestNearlyFull(t *testing.T) {
+	const plenty = 1 << 40
+	for _, tt := range []struct {
+		name     string
+		limits   Limits
+		open     int
+		headroom int64
+		want     bool
+	}{
+		{"a sixteenth is left", Limits{Connections: 160}, 150, plenty, false},
+		{"one more", Limits{Connections: 160}, 151, plenty, true},
+		{"memory for a fifth more", Limits{}, 2000, 10 << 20, false},
+		{"memory for hardly any more", Limits{}, 2000, -12 << 20, true},
+		{"nobody could reconnect", Limits{}, 2000, -100 << 20, false},
+	} {
+		g := testListener(t, http.NotFound).Gate
+		g.SetLimits(tt.limits)
+		for range tt.open {
+			g.Connections.Admit()
+		}
+		g.SetMemoryHeadroom(tt.headroom)
+		if got := g.Connections.NearlyFull(); got != tt.want {
+			t.Errorf("%s: nearly full is %v, want %v", tt.name, got, tt.want)
+		}
+	}
+}
+
 func TestCrowdingEnds(t *testing.T) {
 	g := testListener(t, http.NotFound).Gate
 	g.SetLimits(Limits{Connections: 1})

@@ -29,7 +29,7 @@ type Limits struct {
 	HeaderFields int `yaml:"header_fields"`
 	// Maximum time to receive a request's headers. Default: 10s.
 	HeaderTimeout time.Duration `yaml:"header_timeout"`
-	// How long an idle keep-alive connection stays open; at most 6.5s on a crowded node. Default: 2m.
+	// How long an idle keep-alive connection stays open; less on a crowded node. Default: 2m.
 	IdleTimeout time.Duration `yaml:"idle_timeout"`
 	// Disconnects a client that sends or reads nothing for this long during a request or response. Waiting
 	// for the origin does not count. Default: 1m.

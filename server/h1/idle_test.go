@@ -31,6 +31,37 @@ func TestIdleConnectionsMakeWay(t *testing.T) {
 	})
 }
 
+// Each close can cost a POST, so a connection stays until its room is needed.
+func TestCrowdedNodeWithRoomKeepsIdleConnections(t *testing.T) {
+	const ordinary = 40 * time.Second
+	for name, tt := range map[string]struct {
+		fullAfter, closedAfter time.Duration
+		early                  uint64
+	}{
+		"the room remains": {time.Hour, ordinary, 0},
+		"the node fills":   {2*gate.CrowdedIdleTimeout + time.Second, 3 * gate.CrowdedIdleTimeout, 1},
+	} {
+		runInSynctest(t, func(t *testing.T, secure bool) {
+			e := start(t, setup{inMemory: true, useTLS: secure, limits: gate.Limits{Connections: 100, IdleTimeout: ordinary}})
+			for range 90 {
+				e.gate.Connections.Admit()
+			}
+			c := e.dial()
+			c.get("/")
+			idleSince := time.Now()
+			defer time.AfterFunc(tt.fullAfter, func() { wiretest.Crowd(t, e.gate) }).Stop()
+			c.wantClosed()
+			if idle := time.Since(idleSince); idle != tt.closedAfter {
+				t.Errorf("%s: closed after %v, want %v", name, idle, tt.closedAfter)
+			}
+			early, late := e.stats.IdleCrowded.Load(), e.stats.IdleTimeouts.Load()
+			if early != tt.early || late != 1-tt.early {
+				t.Errorf("%s: %d early and %d ordinary timeouts, want %d and %d", name, early, late, tt.early, 1-tt.early)
+			}
+		})
+	}
+}
+
 // A client cannot repeat a POST that meets the close of its connection.
 func TestCrowdedNodeKeepsAClientThatPausesForFiveSeconds(t *testing.T) {
 	const pause, roundTrip = 5 * time.Second, 400 * time.Millisecond
