@@ -30,10 +30,15 @@ func (tooSlowError) Temporary() bool { return false }
 type Meter struct {
 	waitTime time.Duration
 	bytes    int64
+	share    int64 // see AddShare
 }
 
 // AddBytes records n transferred bytes.
 func (m *Meter) AddBytes(n int) { m.bytes += int64(n) }
+
+// AddShare records that a connection with this many streams sent n bytes while this one waited for its turn.
+// The stream is not too slow if the client reads enough for all of them.
+func (m *Meter) AddShare(n int64, streams int) { m.share += n / int64(max(streams, 1)) }
 
 // Remaining returns the waiting time left until the next check of the client's rate.
 func (m *Meter) Remaining(limits *Limits) time.Duration { return limits.StallTimeout - m.waitTime }
@@ -43,7 +48,7 @@ func (m *Meter) AddWait(d time.Duration, limits *Limits) (slow bool) {
 	if m.waitTime += d; m.waitTime < limits.StallTimeout {
 		return false
 	}
-	slow = belowMinRate(m.bytes, m.waitTime, limits)
+	slow = belowMinRate(max(m.bytes, m.share), m.waitTime, limits)
 	*m = Meter{}
 	return slow
 }

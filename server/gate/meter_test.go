@@ -34,6 +34,28 @@ func TestMeter(t *testing.T) {
 	}
 }
 
+func TestMeterCreditsAShareOfTheConnection(t *testing.T) {
+	limits := Limits{StallTimeout: 10 * time.Second, MinRate: 100}
+	var m Meter
+	for _, step := range []struct {
+		name            string
+		own, connection int
+		streams         int
+		slow            bool
+	}{
+		{"enough for all streams", 0, 4000, 4, false},
+		{"too little for all streams", 0, 4000, 5, true},
+		{"enough for this stream", 1000, 1000, 5, false},
+		{"its own bytes count once", 600, 600, 1, true},
+	} {
+		m.AddBytes(step.own)
+		m.AddShare(int64(step.connection), step.streams)
+		if got := m.AddWait(limits.StallTimeout, &limits); got != step.slow {
+			t.Errorf("%s: slow is %v, want %v", step.name, got, step.slow)
+		}
+	}
+}
+
 // meterNamespaceEnv is the environment variable that is set when the test runs in its own network
 // namespace.
 const meterNamespaceEnv = "EDGE_METER_NAMESPACE"

@@ -176,6 +176,7 @@ func (c *conn) frameData() {
 		s.writeMeter.AddBytes(n)
 		c.floodBudgets.grant(floodWindow, n/dataBytesPerGrant*windowUpdatesPerGrant)
 		if len(s.data) == 0 || s.sendWindow <= 0 {
+			s.creditShare()
 			c.schedule.remove(s)
 		}
 		if len(s.data) == 0 {
