@@ -35,7 +35,7 @@ func (r *request) send(wait bool) error {
 			r.stage = stageDone
 			return nil
 		}
-		setPriority(r.stream, r.head.Priority)
+		r.applyPriority()
 	}
 	if !wait {
 		switch err := r.stream.TryWriteAll(r.out); err {
