@@ -39,7 +39,9 @@ func (e *endpoint) selectH2C(m message) (*http.Response, []Field, error) {
 		}
 	}
 	resp, err := e.grpcClient.openStream(m)
-	if _, reset := errors.AsType[*relay.Status](err); isEndpointFault(err) && !reset && !contextDone(m.Context()) {
+	_, reset := errors.AsType[*relay.Status](err)
+	// An avoided connection is still open. Without it, calls that have no other endpoint could not wait for the network.
+	if isEndpointFault(err) && !reset && !contextDone(m.Context()) && !m.failover.hasAvoided() {
 		e.speaksH2.Store(false) // another server may have taken the address
 	}
 	return resp, nil, err

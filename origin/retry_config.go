@@ -33,7 +33,8 @@ type Retries struct {
 	BackoffMax time.Duration `yaml:"backoff_max"`
 	// Longest Retry-After delay that edge waits for before a retry. Default: 1s.
 	RetryAfterMax time.Duration `yaml:"retry_after_max"`
-	// Maximum extra load from retries and hedged requests together, in percent. Default: 20.
+	// Maximum extra load from retries and hedged requests together, in percent. Retries that leave an endpoint
+	// which is unreachable or out of service can exceed it. Default: 20.
 	Budget int `yaml:"budget"`
 	// Retries and hedged requests allowed per 10 seconds regardless of `budget`. Default: 10.
 	BudgetMin int `yaml:"budget_min"`

@@ -90,6 +90,7 @@ func (p *Pool) bestTier(now time.Time, hint Hint, tryAll, lastResort bool) []*en
 // choose picks an endpoint, nil if there is none. Unless the request has affinity, an
 // endpoint that is due for a trial comes first: the policy might never choose it. Called with mu held.
 func (p *Pool) choose(now time.Time, hint Hint) (*endpoint, pickKind) {
+	p.askForSecondOpinion(now, &hint)
 	list, tryAll := p.candidates(now, hint)
 	if len(list) == 0 {
 		return nil, pickNormal
@@ -128,7 +129,7 @@ func (p *Pool) choose(now time.Time, hint Hint) (*endpoint, pickKind) {
 		list[0].breaker.startTrial(now)
 		return list[0], pickTrial
 	}
-	return p.pickByPolicy(now, hint, closed), pickNormal
+	return p.pickAroundErrors(now, hint, closed), pickNormal
 }
 
 // pickByAffinity returns the endpoint in list that the request is tied to, or nil. Called with mu held.
@@ -261,6 +262,7 @@ func (p *Pool) pickWeighted(now time.Time, list []*endpoint, total float64, excl
 // decays slowly.
 type latency struct {
 	value     time.Duration
+	latest    time.Duration // the last sample
 	updatedAt time.Time
 }
 
@@ -284,6 +286,7 @@ func (l *latency) decayedValue(now time.Time) time.Duration {
 }
 
 func (l *latency) observe(now time.Time, o Outcome) {
+	l.latest = o.Latency
 	old := l.decayedValue(now)
 	seen := o.Latency
 	if o.Failed {

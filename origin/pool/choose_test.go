@@ -14,7 +14,7 @@ func TestQuickErrorsAttractNoTraffic(t *testing.T) {
 			a, b      int // their statuses
 			low, high int // requests at a, of 2,000
 		}{
-			{a: 500, b: 200, low: 800, high: 1200},
+			{a: 500, b: 200, low: 5, high: 20}, // bypassed, and tried once per window
 			{a: 404, b: 200, low: 800, high: 1200},
 			{a: 500, b: 404, low: 800, high: 1200},
 			{a: 200, b: 200, low: 1600, high: 2000},

@@ -25,6 +25,7 @@ type endpoint struct {
 	failedSlowly       bool      // that request took at least slowFailureMin
 	currentWeight      int64     // for smooth weighted round robin
 	latency            latency
+	responseTimes      responseTimes
 	breaker            breaker
 	outages            outageCounts
 	removed            bool // no longer in the pool
@@ -65,6 +66,13 @@ const stoppedWorkingAfter = 3
 // breaker's own count cannot tell, because it stays 0 on the last endpoint in service.
 func (e *endpoint) hasStoppedWorking() bool {
 	return e.silence.endpointWide || (e.failureStreak.length >= stoppedWorkingAfter && e.failureStreak.endpointWide)
+}
+
+// isStandby reports whether an endpoint in service takes precedence over self. Called with mu held.
+func (p *Pool) isStandby(self *endpoint) bool {
+	return slices.ContainsFunc(p.endpoints, func(e *endpoint) bool {
+		return e.isInService() && e.spec.Priority < self.spec.Priority
+	})
 }
 
 // isLastInService reports whether no endpoint other than self is in service. Called with mu held.

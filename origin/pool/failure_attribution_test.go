@@ -178,3 +178,55 @@ func TestRefusedConnectionsCountAsSlow(t *testing.T) {
 		want(t, "cost of a second request", cost, float64(unknownLatencyPenalty))
 	})
 }
+
+// The primary answers 503 to the POSTs for one URL, for 30 s.
+func TestSecondOpinion(t *testing.T) {
+	refusal := Outcome{Latency: time.Millisecond, Status: 405}
+	for name, tt := range map[string]struct {
+		lastServed uint64 // by the primary; 0 for none
+		prefer     string
+		sticky     bool
+		standby    Outcome
+		low, high  int // requests at the standby, of 300
+	}{
+		"an API with one URL":     {lastServed: 1, standby: outcome200, low: 270, high: 295},
+		"broken from the start":   {standby: outcome200, low: 270, high: 295},
+		"a webhook among pages":   {lastServed: 2, standby: outcome200},
+		"a read-only standby":     {lastServed: 1, standby: refusal, low: 3, high: 3},
+		"the URL fails there too": {lastServed: 1, standby: outcome503, low: 3, high: 3},
+		"a session with a cookie": {lastServed: 1, prefer: "a:1", standby: outcome200},
+		"a hashed session":        {lastServed: 1, sticky: true, standby: outcome200},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			p := newTestPool(t, standbyConfig())
+			if tt.lastServed != 0 {
+				sendRequest(t, p, hintForURL(tt.lastServed), outcome200)
+			}
+			post := Hint{User: User{URL: 1, Write: true}, AvoidTrial: true, Prefer: tt.prefer, Sticky: tt.sticky}
+			got := steadyRequests(t, p, 300, post, map[string]Outcome{"a:1": outcome503, "b:1": tt.standby})
+			wantBetween(t, name+": requests at the standby", got["b:1"], tt.low, tt.high)
+		})
+	}
+}
+
+func TestCommonOutageExcusesNoEndpointThatKeepsFailing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newTestPool(t, roundRobinConfig())
+		post := Hint{User: User{URL: 1, Write: true}, AvoidTrial: true}
+		steadyRequests(t, p, 20, post, map[string]Outcome{"a:1": outcome503, "b:1": outcome503})
+		want(t, "breakers opened while both fail", p.stats.BreakerOpened.Load(), 0)
+		got := steadyRequests(t, p, 200, post, map[string]Outcome{"a:1": outcome503, "b:1": outcome200})
+		wantBetween(t, "requests at the endpoint that keeps failing", got["a:1"], 5, 15)
+	})
+}
+
+// This is why a silence has its own URL: its failureStreak is endpoint-wide, but one URL explains the silence.
+func TestURLThatHangsAfterAnotherFailedEjectsNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newTestPool(t, standbyConfig())
+		sendRequest(t, p, hintForURL(1), outcome200)
+		sendRequest(t, p, hintForURL(2), outcome503)
+		got := steadyRequests(t, p, 300, hintForURL(3), map[string]Outcome{"a:1": outcomeConnClosed})
+		want(t, "requests at the standby", got["b:1"], 0)
+	})
+}

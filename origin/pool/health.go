@@ -22,6 +22,9 @@ const firstProbeDelayMax = time.Second
 // neededProbePause is the pause between the checks of an endpoint that is down while nothing works.
 const neededProbePause = time.Second
 
+// risingProbePause replaces neededProbePause after a check that has passed.
+const risingProbePause = 100 * time.Millisecond
+
 // firstCheck is the pending first health check of a new endpoint.
 type firstCheck struct {
 	poolHadHealthyEndpoint bool          // the pool had a healthy endpoint when this one was added
@@ -125,7 +128,12 @@ func (p *Pool) runProbes(ctx context.Context, e *endpoint) {
 			err = fmt.Errorf("%w from %s", err, *at)
 		}
 		p.recordProbe(e, err, &h, first)
-		pause = p.pauseWhileDown(ctx, e, start.Add(jitter(h.Interval)))
+		due := start.Add(jitter(h.Interval))
+		if err == nil && p.isDown(e) && p.isNeeded(e) {
+			pause = min(risingProbePause, time.Until(due))
+		} else {
+			pause = p.pauseWhileDown(ctx, e, due)
+		}
 	}
 }
 

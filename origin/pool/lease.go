@@ -7,6 +7,7 @@ package pool
 // Observe is optional, since the caller may give up. Done is required.
 
 import (
+	"net/http"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -67,6 +68,15 @@ func (l *Lease) State() LeaseState {
 	}
 }
 
+// OthersRespond reports whether another endpoint has responded at least a second later than the lease's. If none
+// has, this node may have lost its network.
+func (l *Lease) OthersRespond() bool {
+	l.pool.mu.Lock()
+	defer l.pool.mu.Unlock()
+	since := l.endpoint.lastResponse.Add(time.Second)
+	return slices.ContainsFunc(l.pool.endpoints, func(e *endpoint) bool { return e.lastResponse.After(since) })
+}
+
 // Clone returns another lease on the same endpoint, even if the policy would not choose
 // it now. l may have ended. The error is ErrQueueFull.
 func (l *Lease) Clone() (*Lease, error) {
@@ -98,6 +108,9 @@ type Outcome struct {
 	// Canceled means that the caller gave up. It is not a failure, and Latency counts only as a lower
 	// bound.
 	Canceled bool
+	// Abandoned adds to Canceled that a client gave up while it waited only for the endpoint. The pool may count that
+	// as a timeout.
+	Abandoned bool
 }
 
 // Observe reports the request's outcome to the endpoint's breaker and latency average.
@@ -107,6 +120,9 @@ func (l *Lease) Observe(o Outcome) {
 	l.endPending()
 	now := time.Now()
 	e := l.endpoint
+	if o.Abandoned {
+		o = p.judgeAbandoned(now, l, o)
+	}
 	if !l.outcomeReported || o.Failed {
 		e.latency.observe(now, o)
 	}
@@ -115,7 +131,7 @@ func (l *Lease) Observe(o Outcome) {
 		p.endTrial(e)
 	}
 	if o.Status != 0 {
-		e.errorStreak.observe(o.Status)
+		p.recordStatus(now, l, o)
 	}
 	if !o.Canceled {
 		if o.Failed {
@@ -142,6 +158,18 @@ func (l *Lease) Observe(o Outcome) {
 	if before != after {
 		p.reportTransition(e, before, after)
 	}
+}
+
+// recordStatus notes the status of a response, whether or not it is a failure. Called with mu held.
+func (p *Pool) recordStatus(now time.Time, l *Lease, o Outcome) {
+	e := l.endpoint
+	if o.Status < http.StatusInternalServerError {
+		e.responseTimes.observe(l.user.URL, o.Latency)
+		if e.errorStreak.serverErrors > 0 {
+			p.recoveredAt = now
+		}
+	}
+	e.errorStreak.observe(o.Status)
 }
 
 // Done ends the lease. It may be called more than once.

@@ -54,6 +54,7 @@ type Pool struct {
 	generation     int                  // counts those changes
 	candidateBuf   []*endpoint
 	failingURLs    failingURLs
+	recoveredAt    time.Time      // when an endpoint last ended a series of 5xx
 	pendingReads   map[uint64]int // leases for GET and HEAD without an outcome, by Lease.pendingSince
 	trialEnded     chan struct{}  // closed when a trial ends; nil until a request waits for that
 

@@ -13,7 +13,8 @@ import (
 
 // silence is a period in which an endpoint has not responded to any request.
 type silence struct {
-	since        time.Time // time of the first failure; zero while the endpoint responds
+	since        time.Time // time of the first failure; zero if there was none
+	ignoredSince time.Time // start of the first abandoned request whose response was due; zero if there was none
 	firstURL     uint64    // URL of the first failure
 	endpointWide bool      // other URLs have failed too, or a connection attempt failed
 }
@@ -30,6 +31,16 @@ func (s *silence) recordFailure(now time.Time, url uint64, connected bool) {
 
 func (s *silence) hasLasted(now time.Time, span time.Duration) bool {
 	return !s.since.IsZero() && now.Sub(s.since) >= span
+}
+
+func (s *silence) recordIgnored(sentAt time.Time) {
+	if s.ignoredSince.IsZero() {
+		s.ignoredSince = sentAt
+	}
+}
+
+func (s *silence) hasIgnoredFor(now time.Time, span time.Duration) bool {
+	return !s.ignoredSince.IsZero() && now.Sub(s.ignoredSince) >= span
 }
 
 // failureStreak is an endpoint's failures since its last success, whether or not its breaker counts them.
@@ -60,8 +71,9 @@ func (s *failureStreak) recordFailure(now time.Time, span time.Duration, url uin
 // errorStreak counts an endpoint's consecutive responses with an error status, even if they are no failures. Errors
 // are quick, so the policies that compare endpoints would otherwise prefer a broken one.
 type errorStreak struct {
-	length int
-	status int // of the latest response
+	length       int
+	serverErrors int // how many at its end are 5xx
+	status       int // of the latest response
 }
 
 // A working endpoint rarely sends this many errors in a row.
@@ -73,16 +85,17 @@ const (
 func (s *errorStreak) observe(status int) {
 	s.status = status
 	s.length++
+	s.serverErrors++
+	if status < http.StatusInternalServerError {
+		s.serverErrors = 0
+	}
 	if status < http.StatusBadRequest {
 		s.length = 0
 	}
 }
 
 func (s errorStreak) isLong() bool {
-	if s.status >= http.StatusInternalServerError {
-		return s.length >= longServerErrorStreak
-	}
-	return s.length >= longClientErrorStreak
+	return s.serverErrors >= longServerErrorStreak || s.length >= longClientErrorStreak
 }
 
 // isWorseThan reports whether the endpoint must win no comparison with another, which limits it to its share by

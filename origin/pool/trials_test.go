@@ -365,3 +365,32 @@ func TestDownEndpointIsCheckedEverySecondOnlyWhileNeeded(t *testing.T) {
 		})
 	}
 }
+
+func TestPassedCheckIsRepeatedSoonOnlyWhileNeeded(t *testing.T) {
+	for endpoints, wantSoon := range map[int]bool{1: true, 2: false} {
+		synctest.Test(t, func(t *testing.T) {
+			var returned atomic.Bool
+			passed := make(chan time.Time, 10)
+			cfg := staticConfig(endpoints)
+			cfg.Health = Health{Type: HealthTCP, Interval: 10 * time.Second, Rise: 2}
+			cfg.Probe.Dial = func(_ context.Context, _, address string) (net.Conn, error) {
+				if address == "a:1" && !returned.Load() {
+					return nil, errors.New("connection refused")
+				}
+				if address == "a:1" {
+					passed <- time.Now()
+				}
+				client, server := net.Pipe()
+				server.Close()
+				return client, nil
+			}
+			p := newTestPool(t, cfg)
+			go p.Run(t.Context())
+			time.Sleep(time.Minute)
+			returned.Store(true)
+			first, second, third := <-passed, <-passed, <-passed
+			want(t, "the second check follows soon", second.Sub(first) == risingProbePause, wantSoon)
+			want(t, "the third waits for the interval", third.Sub(second) >= 8*time.Second, true)
+		})
+	}
+}

@@ -1,0 +1,77 @@
+package origin
+
+// unacknowledged.go keeps requests off the HTTP/2 connections of a machine that is off, which closes none. A request
+// that can fail over dials instead, and so fails before anything is sent. But the network may return. So the
+// connection stays open for its streams, and for requests that have no other endpoint.
+
+import (
+	"net"
+
+	"golang.org/x/sys/unix"
+
+	"edgecdn/origin/pool"
+)
+
+// unacknowledgedAfter is how many consecutive TCP timeouts make a connection unacknowledged. They take at least
+// 600 ms.
+const unacknowledgedAfter = 2
+
+// failover tells an attempt which connections to avoid. The zero value and nil avoid none.
+type failover struct {
+	pool    *pool.Pool // nil if no retry is left
+	url     uint64
+	tried   []string // including the attempt's endpoint
+	avoided bool     // the attempt has avoided a connection
+}
+
+// newFailover returns the failover of the attempt that c has just begun.
+func (c *call) newFailover() failover {
+	retries := &c.upstream.cfg.Retries
+	if retries.Off || c.attempts > *retries.Max {
+		return failover{}
+	}
+	return failover{pool: c.upstream.pool, url: c.user.URL, tried: c.hint.Avoid}
+}
+
+// avoid reports whether the attempt must not use c, and remembers if so.
+func (f *failover) avoid(c net.Conn) bool {
+	if f == nil || f.pool == nil || !isUnacknowledged(c) {
+		return false
+	}
+	if !f.pool.HasAlternative(pool.Hint{User: pool.User{URL: f.url}, Avoid: f.tried, Optional: true}) {
+		return false
+	}
+	f.avoided = true
+	return true
+}
+
+func (f *failover) hasAvoided() bool { return f != nil && f.avoided }
+
+// mayHaveLostNetwork reports whether t failed to replace a connection while no other endpoint responds either. If
+// that counted, all breakers would open, and refuse requests that could wait.
+func (t *attempt) mayHaveLostNetwork() bool {
+	return t.failover.hasAvoided() && t.wasNotSent() && !t.lease.OthersRespond()
+}
+
+// isUnacknowledged reports whether the peer has stopped acknowledging what is sent on c.
+func isUnacknowledged(c net.Conn) bool {
+	if counting, ok := c.(*countingConn); ok {
+		c = counting.Conn
+	}
+	tcp, ok := c.(*net.TCPConn)
+	if !ok {
+		return false
+	}
+	socket, err := tcp.SyscallConn()
+	if err != nil {
+		return false
+	}
+	var timeouts uint8
+	_ = socket.Control(func(fd uintptr) { // it fails only if the connection is closed
+		info, err := unix.GetsockoptTCPInfo(int(fd), unix.SOL_TCP, unix.TCP_INFO)
+		if err == nil {
+			timeouts = info.Retransmits
+		}
+	})
+	return timeouts >= unacknowledgedAfter
+}
