@@ -53,7 +53,11 @@ func TestMemoryShortage(t *testing.T) {
 		{name: "512 MB, many downloads", total: 470, available: 72, bodies: 188, heap: 120, low: true},
 		{name: "512 MB, nothing is left", total: 470, available: 0, bodies: 188, heap: 32, low: true, exhausted: true},
 		{name: "512 MB, no figure", total: 470, available: unknown, bodies: 188, heap: 32},
-		{name: "a container on a full machine", total: 512, cgroup: 512, available: 10, bodies: 188, heap: 32},
+		{name: "a container on a full machine", total: 16384, cgroup: 512, available: 10, bodies: 188, heap: 32},
+		{name: "512 MB, a limit above that", total: 470, cgroup: 512, available: 50, bodies: 188, heap: 32, low: true},
+		{name: "512 MB, that limit and room", total: 470, cgroup: 512, available: 160, bodies: 188, heap: 32},
+		{name: "a limit that leaves 255", total: 767, cgroup: 512, available: 50, bodies: 188, heap: 32, low: true},
+		{name: "a limit that leaves 256", total: 768, cgroup: 512, available: 50, bodies: 188, heap: 32},
 		{name: "12 GiB beside a file system cache, 300 listed", total: 16384, available: 300, bodies: 12000, heap: 288},
 		{name: "12 GiB beside a file system cache, 250 listed", total: 16384, available: 250, bodies: 12000, heap: 288},
 		{name: "12 GiB of small objects, 300 listed", total: 16384, available: 300, bodies: 6144, heap: 6144},
@@ -62,8 +66,8 @@ func TestMemoryShortage(t *testing.T) {
 		{name: "12 GiB, 20 listed", total: 16384, available: 20, bodies: 12000, heap: 288, low: true, exhausted: true},
 		{name: "a shortage raises no limit", total: 16384, available: 250, bodies: 15100, heap: 288, low: true},
 	} {
-		group := machine.Group{Limit: tt.cgroup * mib, Available: tt.available * mib}
-		m := memoryUse{limit: tt.total * mib, shortageLimit: shortageLimit(group, (tt.bodies+tt.heap)*mib),
+		group := machine.Group{Limit: tt.cgroup * mib, Available: tt.available * mib, Total: tt.total * mib}
+		m := memoryUse{limit: group.Memory(), shortageLimit: shortageLimit(group, (tt.bodies+tt.heap)*mib),
 			nonRuntimeBytes: tt.bodies * mib, runtimeBytes: tt.heap * mib, uncollectableBytes: tt.heap * mib}
 		if low := m.headroom() < 0; low != tt.low || m.isExhausted() != tt.exhausted {
 			t.Errorf("%s: headroom %d, exhausted %v; want low %v, exhausted %v",
