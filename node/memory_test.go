@@ -90,6 +90,30 @@ func TestShortageIsMeasured(t *testing.T) {
 	}
 }
 
+// A cold cache that fills at 1 Gbit/s takes 120 MiB a second. All sizes are in MiB.
+func TestMemoryIsMeasuredOftenNearAShortage(t *testing.T) {
+	const mib, unknown, ms = 1 << 20, -1, time.Millisecond
+	for _, tt := range []struct {
+		name                               string
+		total, cgroup, available, headroom int64
+		slow, fast                         time.Duration
+	}{
+		{"1 GB beside an application", 970, 0, 280, 800, 100 * ms, 100 * ms},
+		{"the same with a useless limit", 970, 1024, 280, 800, 100 * ms, 100 * ms},
+		{"no headroom", 970, 0, 50, -10, 100 * ms, 20 * ms},
+		{"1 GB alone", 970, 0, 512, 800, time.Second, 400 * ms},
+		{"a container on a full machine", 16384, 512, 10, 400, time.Second, 200 * ms},
+		{"no figure", 16384, 0, unknown, 8000, time.Second, time.Second},
+	} {
+		group := machine.Group{Limit: tt.cgroup * mib, Available: tt.available * mib, Total: tt.total * mib}
+		m := slowMeasurements{cgroup: group}
+		slow, fast := m.interval(), m.fastInterval(tt.headroom*mib)
+		if slow != tt.slow || fast != tt.fast {
+			t.Errorf("%s: intervals of %v and %v, want %v and %v", tt.name, slow, fast, tt.slow, tt.fast)
+		}
+	}
+}
+
 // With the memory that docs/guides/operating.md recommends, the memory tier keeps its configured size.
 // With less memory, it is reduced.
 func TestFitMemory(t *testing.T) {
