@@ -112,6 +112,32 @@ func testStreamedFill(t *testing.T, text []byte, coding int, length int64, abort
 	}
 }
 
+// The origin pauses within a personal page. It may do so just after a read that fills the buffer.
+func TestPassedPageIsFlushedWhenTheOriginPauses(t *testing.T) {
+	for coding, name := range route.Codings {
+		for _, size := range []int{3000, 64 << 10, 128 << 10} {
+			synctest.Test(t, func(t *testing.T) {
+				b, text := newFixture(t, route.Host{}, false), compressibleText(size, "x")
+				rules := map[string][]byte{"r": []byte("cache: {compress: {passing: true}}")}
+				if err := b.runStoryStep("rules", "r", nil, rules); err != nil {
+					t.Fatal(err)
+				}
+				from, origin := io.Pipe()
+				b.origin.handlers[""] = originResponse(200, from, -1, "Cache-Control", "private", "Content-Type", "text/html")
+				var clients sync.WaitGroup
+				w := b.startGet(&clients, new(recorder), "/a", acceptEncoding(name))
+				_, _ = origin.Write(text)
+				synctest.Wait()
+				if got := decodePartial(w, coding); got != string(text) {
+					t.Errorf("%s: %d bytes have arrived, want all %d", name, len(got), len(text))
+				}
+				origin.Close()
+				clients.Wait()
+			})
+		}
+	}
+}
+
 func TestBurstForOneNewFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, text := newFixture(t, route.Host{}, false), compressibleText(1<<20, "x")

@@ -72,8 +72,8 @@ func (x *Responder) compressedHeaders(fields []message.Field, coding int) []mess
 	return append(fields, message.Field{"content-encoding", route.Codings[coding]})
 }
 
-// copyCompressed compresses and sends a body. If the length is unknown, it flushes after each short read,
-// and in a message stream after the header and every read.
+// copyCompressed compresses and sends a body. If the length is unknown, it flushes after each read, because
+// the origin may pause there. A message stream is flushed after the header and each read, whatever its length.
 func (x *Responder) copyCompressed(resp *http.Response, stream *compress.Stream) {
 	x.proxy.stats.Passing.Add(1)
 	defer x.proxy.stats.Passing.Add(-1)
@@ -90,7 +90,7 @@ func (x *Responder) copyCompressed(resp *http.Response, stream *compress.Stream)
 			return
 		case err != nil:
 			x.AbortIncomplete()
-		case messages || n < len(buffer) && resp.ContentLength < 0:
+		case messages || resp.ContentLength < 0:
 			x.Write(stream.Flush(buffer[:n]))
 			x.Flush()
 		default:
