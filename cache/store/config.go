@@ -14,8 +14,8 @@ import (
 type Config struct {
 	// The memory cache.
 	Memory MemoryConfig `yaml:"memory"`
-	// Disk cache directories, ideally one per device. `[]` disables the disk cache. Adding or removing a
-	// directory requires a restart. Default: `cache` in the data directory.
+	// Disk cache directories, ideally one per device. `[]` disables the disk cache: a body over 1 MiB is then
+	// cached only for range requests. Adding or removing a directory requires a restart. Default: `cache` in the data directory.
 	Disk []DiskConfig `yaml:"disk"`
 
 	// Prepare decodes a Meta into the value that lookups return (the decoded response), and reports how
