@@ -177,3 +177,11 @@ func (b *browser) load(t *testing.T) map[string]browserResponse {
 	defer b.mu.Unlock()
 	return maps.Clone(b.responses) // the page's script is still sending requests
 }
+
+// evaluate runs a script in the page, and returns its string, or that of its promise.
+func (b *browser) evaluate(t *testing.T, script string) string {
+	t.Helper()
+	result, err := chromedp.Run(b.ctx, chromedp.Evaluate[string](script, chromedp.EvalAwaitPromise))
+	noError(t, err)
+	return result
+}

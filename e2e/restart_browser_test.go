@@ -6,8 +6,6 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"testing"
-
-	"github.com/chromedp/chromedp"
 )
 
 // Chromium loads pages over HTTP/3 while an HTTP/3 download spans a restart.
@@ -30,13 +28,7 @@ func TestRestartWithBrowser(t *testing.T) {
 	n, _ := startRestartable(t, restartConfigFor(&sampleOrigin{url: origin.URL}))
 	b := startBrowser(t, n, true)
 	b.load(t)
-	evaluate := func(script string) string {
-		t.Helper()
-		result, err := chromedp.Run(b.ctx, chromedp.Evaluate[string](script, chromedp.EvalAwaitPromise))
-		noError(t, err)
-		return result
-	}
-	evaluate(`fetch("/download").then(response => {
+	b.evaluate(t, `fetch("/download").then(response => {
 		window.download = response.arrayBuffer();
 		window.loaded = [];
 		window.browsing = (async () => {
@@ -58,7 +50,7 @@ func TestRestartWithBrowser(t *testing.T) {
 		t.Errorf("%v old processes during the download", got)
 	}
 	close(resume)
-	got := evaluate(`(async () => {
+	got := b.evaluate(t, `(async () => {
 		const size = (await download).byteLength;
 		window.done = true;
 		await browsing;

@@ -27,6 +27,7 @@ type Conditions struct {
 	Delay  time.Duration // one way
 	Jitter time.Duration // maximum random extra delay; may reorder UDP packets
 	Loss   float64       // probability of losing a packet, 0 to 1
+	Rate   int           // bytes per second of all UDP packets together; 0 means no limit
 }
 
 const (
@@ -35,6 +36,7 @@ const (
 	chunkMax       = 16 << 10
 	packetMax      = 64 << 10
 	udpIdleTimeout = 2 * time.Minute
+	rateWaitMax    = 100 * time.Millisecond // a packet that Rate would delay longer is lost
 )
 
 // Relay forwards TCP connections and UDP packets to a target under simulated network conditions.
@@ -51,6 +53,7 @@ type Relay struct {
 	conns          map[net.Conn]struct{}
 	clients        map[netip.AddrPort]*net.UDPConn
 	lostPackets    int
+	busyUntil      time.Time // when the packets so far have been sent at Conditions.Rate
 }
 
 // Listen returns a relay to target that listens on address, with TCP and UDP on the same port. It
@@ -369,10 +372,28 @@ func (r *Relay) upstreamSocket(ctx context.Context, from netip.AddrPort, queue *
 // forwardPacket delivers a UDP packet after the simulated delay, or drops it.
 func (r *Relay) forwardPacket(queue *delayQueue, client netip.Addr, packet []byte, deliver func([]byte)) {
 	wait, lost, blocked, _ := r.sampleConditions(client)
-	if !lost && !blocked && queue.send(wait, append([]byte(nil), packet...), deliver) {
+	queued, fits := r.reserveRate(len(packet))
+	if fits && !lost && !blocked && queue.send(queued+wait, append([]byte(nil), packet...), deliver) {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.lostPackets++
+}
+
+// reserveRate returns how long Conditions.Rate delays a packet of this size, or false if it must be dropped.
+func (r *Relay) reserveRate(size int) (wait time.Duration, fits bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.conditions.Rate == 0 {
+		return 0, true
+	}
+	now := time.Now()
+	wait = max(r.busyUntil.Sub(now), 0)
+	if wait > rateWaitMax {
+		return 0, false
+	}
+	wait += time.Duration(size) * time.Second / time.Duration(r.conditions.Rate)
+	r.busyUntil = now.Add(wait)
+	return wait, true
 }

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/netip"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
@@ -182,4 +183,16 @@ func TestLossIsSeeded(t *testing.T) {
 	if lose(1) == lose(2) {
 		t.Error("two seeds lose alike")
 	}
+}
+
+func TestRateQueuesAndThenDrops(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &Relay{conditions: Conditions{Rate: 25_000}}
+		for i, want := range []time.Duration{40, 80, 120, 0} {
+			wait, fits := r.reserveRate(1000)
+			if wait != want*time.Millisecond || fits != (want > 0) {
+				t.Errorf("packet %d: wait %v, fits %v; want %d ms, or no room for 0", i, wait, fits, int(want))
+			}
+		}
+	})
 }
