@@ -6,6 +6,7 @@ import (
 	"hash/crc32"
 	"io"
 	"sync"
+	"sync/atomic"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -33,6 +34,8 @@ type bodyPiece struct {
 	off         int64 // offset of the bytes in the segment
 	fingerprint uint64
 	indexWord   slotWord // the piece's index entry
+	// discarded is set once a read has found the piece damaged or unreadable.
+	discarded atomic.Bool
 
 	// For a slice, the values that its record must contain.
 	fillID      uint64
@@ -94,7 +97,7 @@ func (b *diskBody) firstMissingRange(off, n int64) (int64, int64) {
 	for at := max(off, 0); at < end; {
 		i := int(at / b.pieceBytes)
 		begin := int64(i) * b.pieceBytes
-		if pc := b.pieces[i]; pc.seg == nil {
+		if pc := b.pieces[i]; pc.seg == nil || pc.discarded.Load() {
 			at = max(begin, off)
 			return at, min(begin+b.pieceLength(i), end) - at
 		}
@@ -137,17 +140,28 @@ func (v *volume) readPiece(pc *bodyPiece, length int64, want []byte, off int64) 
 
 func (v *volume) readBlock(pc *bodyPiece, length int64, p []byte, off int64, sum uint32) error {
 	if err := v.read(pc.extent(length, off, int64(len(p))), p); err != nil {
-		if errors.Is(err, errBodyPartMissing) {
-			v.removeDamaged(pc.fingerprint, pc.indexWord)
-		}
-		return err
+		return v.discardIfBad(pc, err)
 	}
 	if crc32.Checksum(p, castagnoli) != sum {
-		v.removeDamaged(pc.fingerprint, pc.indexWord)
-		return errChecksum
+		return v.discardIfBad(pc, errChecksum)
 	}
 	v.stats.bytesRead.Add(int64(len(p)))
 	return nil
+}
+
+// discardIfBad removes a piece if err shows that it is damaged or unreadable, because it would cut every response at
+// the same place. A timeout, a pause or a lack of file descriptors shows neither. It returns err.
+func (v *volume) discardIfBad(pc *bodyPiece, err error) error {
+	switch {
+	case errors.Is(err, errChecksum), errors.Is(err, errBodyPartMissing):
+		v.removeDamaged(pc.fingerprint, pc.indexWord)
+	case isDeviceError(err):
+		v.removeAt(pc.fingerprint, pc.indexWord)
+	default:
+		return err
+	}
+	pc.discarded.Store(true)
+	return err
 }
 
 // removeDamaged counts a corrupt record and removes it from the index.
@@ -172,17 +186,15 @@ func (v *volume) pieceChecksums(pc *bodyPiece, length int64) ([]uint32, error) {
 	head := headExtent(pc.seg, pc.indexWord)
 	head.kernelReadAhead = length == sliceMax
 	p, rest, err := v.readHead(head)
+	if errors.Is(err, errNoRecord) || errors.Is(err, errBodyPartMissing) {
+		err = errChecksum
+	}
 	if err != nil {
-		if errors.Is(err, errNoRecord) || errors.Is(err, errBodyPartMissing) {
-			v.removeDamaged(pc.fingerprint, pc.indexWord)
-			err = errChecksum
-		}
-		return nil, err
+		return nil, v.discardIfBad(pc, err)
 	}
 	h, err := decodeSlice(p, rest)
 	if err != nil || h.fillID != pc.fillID || h.number != pc.sliceNumber {
-		v.removeDamaged(pc.fingerprint, pc.indexWord)
-		return nil, errChecksum
+		return nil, v.discardIfBad(pc, errChecksum)
 	}
 	v.index.touch(pc.fingerprint)
 	pc.checksums = h.checksums
@@ -240,13 +252,10 @@ func (v *volume) sendPiece(out syscall.RawConn, pc *bodyPiece, length, off, n in
 	case err == nil, err == errors.ErrUnsupported, errors.Is(err, ErrNotFound), errors.Is(err, ErrBroken):
 		return sent, err
 	case errors.Is(err, io.ErrUnexpectedEOF): // the file has been truncated
-		v.removeDamaged(pc.fingerprint, pc.indexWord)
-		return sent, errBodyPartMissing
+		return sent, v.discardIfBad(pc, errBodyPartMissing)
 	case errors.Is(err, syscall.EIO): // from the disk: sockets do not return EIO
-		v.stats.readErrors.Add(1)
-		v.health.readFailed(err)
 		pc.seg.closeAfterIOError(f)
-		return sent, fmt.Errorf("disk: send: %w: %w", ErrBroken, err)
+		err = v.discardIfBad(pc, v.recordReadError(err))
 	}
 	return sent, fmt.Errorf("disk: send: %w", err)
 }
@@ -260,7 +269,11 @@ func (v *volume) openForSendfile(seg *segment) (file, error) {
 		return nil, v.recordReadTimeout()
 	}
 	defer v.readSlots.Release()
-	return seg.ensureOpen()
+	f, err := seg.ensureOpen()
+	if err != nil {
+		return nil, errors.ErrUnsupported // the caller then reads the piece, which deals with the error
+	}
+	return f, nil
 }
 
 // sendOnce makes one call of sendfile, for verified bytes in the page cache. It holds a slot only for that call,

@@ -147,7 +147,7 @@ func (d *Disk) lookupHead(key Key) *cachedHead {
 // from the disk nor waits for it.
 func (d *Disk) openHead(head *cachedHead) (Stored, bool) {
 	v, fingerprint := head.volume, fingerprintOf(head.decodedHead.hash)
-	if d.closed.Load() || !v.health.readable() {
+	if d.closed.Load() || v.health.readsFailing() { // then a read of the head must test for recovery
 		return Stored{}, false
 	}
 	if word := v.index.touch(fingerprint); word == 0 || word.pos() != head.indexWord.pos() {

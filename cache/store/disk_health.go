@@ -120,7 +120,7 @@ func isNoSpace(err error) bool {
 }
 
 // readable reports whether the directory may be read. While reads are paused, it allows one read per
-// period to test for recovery.
+// period to test for recovery, and each period is twice as long as the last.
 func (h *health) readable() bool {
 	if h.readErrors.Load() < readErrorsBeforePause {
 		return true
@@ -130,8 +130,13 @@ func (h *health) readable() bool {
 	if h.readsPausedLocked() {
 		return false
 	}
-	h.readsPausedUntil = time.Now().Add(h.readPause)
+	h.pauseReadsLocked(min(2*h.readPause, readPauseMax))
 	return true
+}
+
+func (h *health) pauseReadsLocked(pause time.Duration) {
+	h.readPause = pause
+	h.readsPausedUntil = time.Now().Add(pause)
 }
 
 // readsFailing reports whether reads are paused, or are allowed only to test for recovery.
@@ -151,21 +156,17 @@ func (h *health) readSucceeded() {
 		h.log.Info("disk: directory is readable again")
 	}
 	h.readErrors.Store(0)
-	h.readPause = 0
 }
 
+// readFailed may begin a pause, but prolongs none: many reads in progress can fail from one brief fault.
 func (h *health) readFailed(err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.readErrors.Add(1)
-	if h.readErrors.Load() < readErrorsBeforePause {
-		return
-	}
 	if h.readErrors.Load() == readErrorsBeforePause {
 		h.log.Warn("disk: reads keep failing; the directory is not used until it recovers", "err", err)
+		h.pauseReadsLocked(readPauseMin)
 	}
-	h.readPause = min(max(2*h.readPause, readPauseMin), readPauseMax)
-	h.readsPausedUntil = time.Now().Add(h.readPause)
 }
 
 // isDeviceError distinguishes a failing device from an operator's mistake. It includes file system

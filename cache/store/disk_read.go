@@ -30,7 +30,10 @@ const (
 // cachedReadLimit returns the limit for one directory's concurrent reads from the page cache.
 func cachedReadLimit() int64 { return int64(diskwait.ThreadsMax + 2*machine.Cores()) }
 
-var errReadTimeout = fmt.Errorf("%w: the read timed out", ErrBroken)
+var (
+	errReadTimeout = fmt.Errorf("%w: the read timed out", ErrBroken)
+	errReadsPaused = fmt.Errorf("%w: reads are paused after repeated errors", ErrBroken)
+)
 
 // An extent is a part of a segment that is about to be read.
 type extent struct {
@@ -80,22 +83,28 @@ func (e extent) prefetch() {
 	}
 }
 
-// load brings the extent into the page cache. The caller holds a slot, and leaves errors to the read
-// that follows.
-func (e extent) load() {
+// load brings the extent into the page cache. The caller holds a slot.
+func (e extent) load() error {
 	e.prefetch()
 	buf := blockPool.Get().(*[]byte)
 	defer poison.Put(&blockPool, buf, *buf)
 	for off, end := e.off, min(e.off+e.n, e.seg.writtenBytes.Load()); off < end; off += blockBytes {
 		if _, err := e.seg.ReadAt((*buf)[:min(blockBytes, end-off)], off); err != nil {
-			return
+			return err
 		}
 	}
+	return nil
 }
 
 func (v *volume) recordReadTimeout() error {
 	v.stats.readTimeouts.Add(1)
 	return errReadTimeout
+}
+
+func (v *volume) recordReadError(err error) error {
+	v.stats.readErrors.Add(1)
+	v.health.readFailed(err)
+	return fmt.Errorf("%w: %w", ErrBroken, err)
 }
 
 // beginCachedRead counts a read from the page cache, unless their limit is reached.
@@ -141,26 +150,43 @@ func (v *volume) loadWithTimeout(e extent) error {
 	if v.canReadWithoutBlocking(e) || v.health.readsFailing() {
 		return nil
 	}
-	deadline := time.Now().Add(lookupTimeout)
-	if v.readSlots.StalledFor(lookupTimeout) || !v.readSlots.Take(lookupTimeout) {
+	if v.readSlots.StalledFor(lookupTimeout) {
 		return v.recordReadTimeout()
 	}
-	loaded := make(chan struct{})
+	deadline := time.Now().Add(lookupTimeout)
+	endWatch := v.congestion.watchLoad()
+	if !v.readSlots.Take(lookupTimeout) {
+		endWatch()
+		v.congestion.recordTimeout()
+		return v.recordReadTimeout()
+	}
+	loaded := make(chan error, 1)
 	e.seg.retain()
 	go func() {
-		defer close(loaded)
-		defer v.readSlots.Release()
-		defer e.seg.release()
-		e.load()
+		err := v.load(e)
+		endWatch()
+		e.seg.release()
+		v.readSlots.Release()
+		loaded <- err
 	}()
 	timer := time.NewTimer(time.Until(deadline))
 	defer timer.Stop()
 	select {
-	case <-loaded:
-		return nil
+	case err := <-loaded:
+		return err
 	case <-timer.C:
+		v.congestion.recordTimeout()
 		return v.recordReadTimeout()
 	}
+}
+
+// load loads e, and counts a failure. It leaves a truncated file to the read that follows, which removes the record.
+func (v *volume) load(e extent) error {
+	err := e.load()
+	if err == nil || errors.Is(err, io.ErrUnexpectedEOF) {
+		return nil
+	}
+	return v.recordReadError(err)
 }
 
 // canReadWithoutBlocking reports whether all existing pieces of the body can be read without waiting.
@@ -176,22 +202,34 @@ func (b *diskBody) canReadWithoutBlocking() bool {
 // loadFirstBlocks loads the start of the body, so that a response does not begin if the disk cannot
 // continue it.
 func (b *diskBody) loadFirstBlocks() error {
+	if b.volume.health.readsFailing() {
+		return errReadsPaused
+	}
 	if b.volume.readSlots.StalledFor(lookupTimeout) && !b.canReadWithoutBlocking() {
 		return b.volume.recordReadTimeout()
 	}
-	if b.length == 0 || b.pieces[0].seg == nil {
+	e, exists := b.firstBlocks()
+	if !exists {
 		return nil
 	}
-	n := b.pieceLength(0)
-	e := b.pieces[0].extent(n, 0, min(n, bodyStartBytes))
-	e.prefetchBytes = 0 // the client may need only the header or a range
 	return b.volume.loadWithTimeout(e)
+}
+
+// firstBlocks returns the part of the body that a lookup loads.
+func (b *diskBody) firstBlocks() (e extent, exists bool) {
+	if b.length == 0 || b.pieces[0].seg == nil {
+		return extent{}, false
+	}
+	n := b.pieceLength(0)
+	e = b.pieces[0].extent(n, 0, min(n, bodyStartBytes))
+	e.prefetchBytes = 0 // the client may need only the header or a range
+	return e, true
 }
 
 // read fills p from e, and tracks the directory's failed reads.
 func (v *volume) read(e extent, p []byte) error {
 	if !v.health.readable() {
-		return fmt.Errorf("%w: reads are paused after repeated errors", ErrBroken)
+		return errReadsPaused
 	}
 	slot, err := v.beginRead(e, e.inPageCache())
 	if err != nil {
@@ -207,9 +245,7 @@ func (v *volume) read(e extent, p []byte) error {
 	if errors.Is(err, io.ErrUnexpectedEOF) {
 		return errBodyPartMissing // the file has been truncated
 	}
-	v.stats.readErrors.Add(1)
-	v.health.readFailed(err)
-	return fmt.Errorf("%w: %w", ErrBroken, err)
+	return v.recordReadError(err)
 }
 
 // readHead reads and verifies the head of a record.

@@ -73,6 +73,7 @@ type volume struct {
 	spaceFreed  spaceSignal   // the backlog has shrunk, or a segment was deleted
 
 	readSlots      *diskwait.Slots
+	congestion     congestion
 	cachedReads    atomic.Int64 // reads from the page cache that are in progress
 	cachedReadsMax int64
 

@@ -21,9 +21,15 @@ type faultFS struct {
 	fault          func(op, path string) error // nil for no faults
 	pageCacheEmpty atomic.Bool                 // simulates an empty page cache
 	tearNextWrite  bool                        // the next write is partial, and the process then dies
+	badSector      atomic.Pointer[fileOffset]  // reads of this byte fail; may be nil
 	locks          []io.Closer
 	files          map[*faultFile]bool
 	syncedLengths  map[string]int64 // synced length of each file
+}
+
+type fileOffset struct {
+	path string
+	off  int64
 }
 
 var errDead = errors.New("the process is dead")
@@ -213,6 +219,10 @@ type faultFile struct {
 func (f *faultFile) ReadAt(p []byte, off int64) (int, error) {
 	if err := f.fs.check("read", f.path); err != nil {
 		return 0, err
+	}
+	bad := f.fs.badSector.Load()
+	if bad != nil && bad.path == f.path && off <= bad.off && bad.off < off+int64(len(p)) {
+		return 0, &os.PathError{Op: "read", Path: f.path, Err: syscall.EIO}
 	}
 	return f.file.ReadAt(p, off)
 }
