@@ -25,7 +25,7 @@ spec:
       initContainers:
         # Runtimes drop the capabilities of non-root users, so this lets every user bind ports
         # from 53 up. It also gives the data directory, which kubelet creates as root, to the
-        # node's user, and raises the UDP buffers to the 7 MiB that QUIC needs.
+        # node's user, raises the UDP buffers to the 7 MiB that QUIC needs, and lets TCP probe the MTU.
         - name: machine
           image: busybox:1.37
           command:
@@ -36,6 +36,8 @@ spec:
               sysctl -w net.ipv4.ip_unprivileged_port_start=53
               sysctl -w net.core.rmem_max=7500000 net.core.wmem_max=7500000 net.core.somaxconn=4096 ||
                 echo "QUIC will lose packets in bursts: the machine's limits of UDP buffers stay as they are"
+              sysctl -w net.ipv4.tcp_mtu_probing=1 ||
+                echo "a tunnel that drops large packets will stall requests between nodes"
           securityContext: {privileged: true, runAsUser: 0}
           resources: {requests: {cpu: 10m, memory: 8Mi}, limits: {memory: 16Mi}}
           volumeMounts:
