@@ -284,7 +284,8 @@ const endpointFaults = [
 
 // plainDetail is a problem's detail without the terminal's advice, and with an endpoint's error in a few words.
 // The Origins screen has the whole error. An unknown error stays as it is.
-function plainDetail({ what, detail = "" }) {
+function plainDetail({ what, detail: withAdvice = "" }) {
+  const detail = withAdvice.replace(/; if other nodes reach it, run edge nodes out \S+$/, "");
   const [, address, error, left] = detail.match(/^(?:(\S+): )?((?:the last \d+ requests failed|health check fails|circuit breaker is \S+): .*?)(; \d+ of \d+ endpoints left)?$/s) ?? [];
   const [pattern, words] = (what.endsWith(" is down") && error && endpointFaults.find(([pattern]) => pattern.test(error))) || [];
   if (!pattern) return detail.replace("; see edge logs --status 5xx", "");

@@ -72,6 +72,7 @@ func problemsOf(responses []response) []Problem {
 	}
 	all = MergeProblems(append(all, driftProblems(responses)...))
 	for i := range all {
+		all[i].adviseIfOriginIsDownOnOneNode()
 		switch p := &all[i]; {
 		case len(p.Nodes) > 3 || len(p.Nodes) == len(responses):
 			p.Where = fmt.Sprintf("on %d of %d nodes", len(p.Nodes), len(responses))
@@ -80,6 +81,14 @@ func problemsOf(responses []response) []Problem {
 		}
 	}
 	return all
+}
+
+// adviseIfOriginIsDownOnOneNode names the remedy for a node that is cut off from an origin. Only an operator can tell
+// whether it is: the other nodes may not have tried the origin, as behind a shield.
+func (p *Problem) adviseIfOriginIsDownOnOneNode() {
+	if p.Kind == "origin NAME is down" && p.Omitted == 0 && len(p.Nodes) == 1 {
+		p.Detail += "; if other nodes reach it, run edge nodes out " + p.Nodes[0]
+	}
 }
 
 // MergeProblems joins reports of the same problem, puts the worst first, and shortens the list.
