@@ -268,7 +268,9 @@ func (s *Server) failPurge(w http.ResponseWriter, r *http.Request, p *purgeBody,
 		s.refusePurge(w, r, p.describe(), http.StatusServiceUnavailable, err.Error(), nil)
 	case errors.Is(err, purge.ErrNotDurable), errors.Is(err, purge.ErrUnconfirmed), errors.Is(err, purge.ErrClosed):
 		s.log.Error("admin: purge failed", "err", err)
-		s.refusePurge(w, r, p.describe(), http.StatusServiceUnavailable, "the purge could not be written to the log, so a restart may undo it; see the node's log", nil)
+		const detail = "the purge could not be written to the log, so other nodes may not get it, and a restart may undo it: " +
+			"send it to another node, or repeat it later; see the node's log"
+		s.refusePurge(w, r, p.describe(), http.StatusServiceUnavailable, detail, nil)
 	default:
 		s.log.Error("admin: purge failed", "err", err)
 		s.refusePurge(w, r, p.describe(), http.StatusInternalServerError, "the purge failed; see the node's log", nil)

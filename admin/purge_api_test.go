@@ -317,7 +317,7 @@ func TestPurgeErrors(t *testing.T) {
 		{fmt.Errorf("%w: it is too large", purge.ErrInvalid), 422, `"detail": "it is too large"`},
 		{fmt.Errorf("log: %w", purge.ErrFull), 503, "waiting to be logged or swept"},
 		{&purge.FullError{Node: "b", SweepPercent: 40}, 503, "node b has too many purges waiting for its sweep, which is 40% done"},
-		{fmt.Errorf("disk: %w", purge.ErrNotDurable), 503, "could not be written"},
+		{fmt.Errorf("disk: %w", purge.ErrNotDurable), 503, "could not be written to the log, so other nodes may not get it"},
 		{errFake, 500, "see the node's log"},
 	} {
 		fake.err = tt.err
