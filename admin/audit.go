@@ -14,6 +14,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"edgecdn/internal/diskwait"
 )
 
 // AuditFile is the name of the audit log in the data directory. Rotation appends ".1" to it.
@@ -49,10 +51,14 @@ type auditLog struct {
 	log         *slog.Logger
 	mask        func(url string) string
 	writeErrors *atomic.Uint64
+	writes      *diskwait.Writes
 }
 
 func newAuditLog(src Sources, log *slog.Logger, errors *atomic.Uint64) *auditLog {
-	return &auditLog{path: filepath.Join(src.DataDir, AuditFile), bytesMax: auditFileBytesMax, log: log, mask: src.MaskSignatures, writeErrors: errors}
+	return &auditLog{
+		path: filepath.Join(src.DataDir, AuditFile), bytesMax: auditFileBytesMax, log: log, mask: src.MaskSignatures,
+		writeErrors: errors, writes: src.DataWrites,
+	}
 }
 
 // record writes a line for a request that was authenticated as c.
@@ -78,6 +84,8 @@ func (a *auditLog) write(line auditLine) error {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	end := a.writes.Begin(0)
+	defer end()
 	if info, err := os.Stat(a.path); err == nil && info.Size()+int64(len(b)) > a.bytesMax {
 		if err := os.Rename(a.path, a.path+".1"); err != nil {
 			return fmt.Errorf("rotate: %w", err)

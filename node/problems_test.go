@@ -152,7 +152,14 @@ func TestClockProblems(t *testing.T) {
 	wantProblems(t, withSkews())
 	wantProblems(t, withSkews(time.Minute, -time.Minute))
 	wantProblems(t, withSkews(time.Hour, 0))
-	wantProblems(t, withSkews(-time.Hour, -time.Hour, 0), "warning | the clock differs from other nodes | by 1h0m0s from node b; check NTP")
+	wantProblems(t, withSkews(-time.Hour, -time.Hour, 0), "warning | the clock differs from other nodes | "+
+		"by 1h0m0s from node b; check NTP: responses from a node that is ahead expire early on the others")
+}
+
+func TestStalledDiskProblems(t *testing.T) {
+	wantProblems(t, stalledDiskProblems(time.Time{}))
+	wantProblems(t, stalledDiskProblems(time.Now()), "degraded | the data directory's disk does not respond | "+
+		"purges and publishes wait for it; check whether it is frozen or overloaded")
 }
 
 func TestGoneProblems(t *testing.T) {

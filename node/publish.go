@@ -20,6 +20,7 @@ import (
 // openSites reads the published sites. The cluster is open but does not run yet.
 func (n *node) openSites(cfg *config.Config) (err error) {
 	self := publish.Node{Name: cfg.Node, Dir: filepath.Join(cfg.Data, "publish"), Host: n.hostOf, IsPreview: n.isPreview, ReadinessChanged: n.announcePhase, AwaitPredecessors: n.awaitPredecessors}
+	self.Writes = &n.dataWrites
 	self.PreviousHosts = n.keyRules.previousHosts
 	self.Draining = func() bool { return n.state.phaseName() == phaseDraining.String() }
 	if n.cluster != nil {

@@ -19,6 +19,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"edgecdn/internal/diskwait"
 	"edgecdn/internal/durable"
 	"edgecdn/internal/unit"
 )
@@ -33,6 +34,8 @@ const (
 	batchBytes = 256 << 20
 	// fsyncFilesMax is the largest batch that is synced file by file; larger ones use syncfs.
 	fsyncFilesMax = 64
+	// fileCostBytes is about as much as a slow disk writes in the time that it needs to commit one file.
+	fileCostBytes = 32 << 10
 )
 
 type blobs struct {
@@ -241,18 +244,13 @@ func (b *batch) add(content io.Reader, size int64) (File, error) {
 
 // write copies content to a temporary file. It keeps the file if the content is new and admit succeeds.
 func (b *batch) write(content io.Reader, admit func() error) (File, error) {
-	if b.pending == nil {
-		if err := makeDir(b.dir); err != nil {
-			return File{}, diskError(err)
-		}
-		b.pending, b.buf = map[Hash]pendingBlob{}, make([]byte, copyBufferBytes)
-	}
-	out, err := os.CreateTemp(b.dir, "new-")
+	out, err := b.createTemp()
 	if err != nil {
 		return File{}, diskError(err)
 	}
 	pieces := new(pieceSums)
-	f, err := digest(io.MultiWriter(out, pieces), content, b.buf)
+	file := diskwait.Writer{Writes: b.sites.node.Writes, File: out}
+	f, err := digest(io.MultiWriter(file, pieces), content, b.buf)
 	err = cmp.Or(err, out.Close())
 	if err == nil && !b.has(f) {
 		if err = admit(); err == nil {
@@ -267,6 +265,19 @@ func (b *batch) write(content io.Reader, admit func() error) (File, error) {
 	return f, diskError(cmp.Or(err, os.Remove(out.Name())))
 }
 
+// createTemp creates a temporary file and, the first time, its directory.
+func (b *batch) createTemp() (*os.File, error) {
+	end := b.sites.node.Writes.Begin(0)
+	defer end()
+	if b.pending == nil {
+		if err := makeDir(b.dir); err != nil {
+			return nil, err
+		}
+		b.pending, b.buf = map[Hash]pendingBlob{}, make([]byte, copyBufferBytes)
+	}
+	return os.CreateTemp(b.dir, "new-")
+}
+
 // has reports whether the content of f is pending, or stored and intact. It also pins the blob.
 func (b *batch) has(f File) bool {
 	b.pin([]File{f}, time.Now().Add(pinDuration))
@@ -279,6 +290,8 @@ func (b *batch) commit() error {
 	if len(b.pending) == 0 {
 		return nil
 	}
+	end := b.sites.node.Writes.Begin(b.bytes + int64(len(b.pending))*fileCostBytes)
+	defer end()
 	err := b.sync()
 	for h, p := range b.pending {
 		if err == nil {

@@ -130,6 +130,8 @@ func (s *Site) save(v *snapshot) error {
 
 func (s *Site) writeJSON(name string, value any) error {
 	text, _ := json.Marshal(value) // cannot fail
+	end := s.sites.node.Writes.Begin(int64(len(text)))
+	defer end()
 	return diskError(durable.WriteFile(s.file(name), text, 0o600))
 }
 

@@ -39,6 +39,8 @@ type Node struct {
 	// AwaitPredecessors, if set, blocks until no earlier process of this node accepts requests. Only
 	// then does a change count as applied.
 	AwaitPredecessors func(context.Context) error
+	// Writes, if set, tracks the writes to Dir.
+	Writes *diskwait.Writes
 }
 
 func (s *Sites) awaitPredecessors(ctx context.Context) error {

@@ -247,6 +247,13 @@ class RunningNode(unittest.TestCase):
         self.assertEqual(outcome(OK, errors, maintenance=["shop.test"]), "kept")
         self.assertEqual(outcome(MAINTENANCE, errors, maintenance=["www.test"]), "undone")
 
+    def test_stalled_disk_only_warns(self):
+        source = pathlib.Path(__file__).resolve().parents[2] / "node" / "stalled_disk.go"
+        self.assertIn(f'"{node.STALLED_DISK}"', source.read_text())
+        state = {"not_ready": [], "problems": [{"level": "degraded", "what": node.STALLED_DISK, "nodes": ["a"]}]}
+        with mock.patch.object(node, "status", lambda: (state, "")):
+            self.assertEqual(self.outcome([OK], [OK]), "warned")
+
     def test_closed_address_and_removed_certificate_only_warn(self):
         sources = pathlib.Path(__file__).resolve().parents[2] / "node"
         text = "".join((sources / name).read_text() for name in ("reachability.go", "lost_certificates.go", "dns_warnings.go"))

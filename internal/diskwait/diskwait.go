@@ -1,4 +1,4 @@
-// Package diskwait limits the threads that wait for one disk.
+// Package diskwait limits the threads that wait for one disk, and notices writes that hang.
 //
 // A system call that waits for a disk cannot be interrupted, and takes a thread until it returns. Without
 // a limit, a stalled disk would take one for each request, and the runtime ends the process at 10,000.

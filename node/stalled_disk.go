@@ -1,0 +1,16 @@
+package node
+
+import (
+	"time"
+
+	"edgecdn/admin/view"
+)
+
+// stalledDiskProblems reports that a write to the data directory hangs. stalledSince is zero if none does.
+func stalledDiskProblems(stalledSince time.Time) []view.Problem {
+	if stalledSince.IsZero() {
+		return nil
+	}
+	const detail = "purges and publishes wait for it; check whether it is frozen or overloaded"
+	return []view.Problem{nodeProblem(view.Degraded, "the data directory's disk does not respond", detail, stalledSince)}
+}
