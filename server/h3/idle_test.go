@@ -11,6 +11,8 @@ import (
 	"edgecdn/server/wiretest"
 )
 
+// These tests run in a synctest bubble.
+
 // The connection is older than the crowd. A request that waits is not idle, however long it takes.
 // GOAWAY comes only with the close, because Chromium would keep the connection and open another.
 func TestIdleConnectionsMakeWay(t *testing.T) {

@@ -14,6 +14,8 @@ import (
 	"edgecdn/server/gate"
 )
 
+// These tests run in a synctest bubble.
+
 // The more urgent of two responses is sent first, for hits and handlers. The priority comes from the
 // header or from a PRIORITY_UPDATE (RFC 9218 5, 7, 10).
 func TestPriorityOrder(t *testing.T) {
@@ -72,20 +74,21 @@ func TestPriorityOrder(t *testing.T) {
 
 // A download is under way when the client asks for an image with the default urgency.
 func TestLongResponseLosesItsUrgency(t *testing.T) {
-	const imageBytes, share = 100_000, 150_000
+	const imageBytes = 400_000
+	const shareMin, shareMax = imageBytes / 2, imageBytes * 3 / 2 // about as much as the image
 	for name, tt := range map[string]struct {
 		after       int64  // bytes of the download before the image is requested
 		early, late string // PRIORITY_UPDATE for the download, at its start and just before the image
 		least, most int64  // bytes of the download that arrive beside the image
 	}{
-		"it is urgent at first":     {100_000, "", "", 700_000, urgentBytesMax + share},
-		"then it shares":            {1_200_000, "", "", imageBytes / 2, share},
-		"an update cannot raise it": {1_200_000, "", "u=0, i", imageBytes / 2, share},
-		"a low urgency stays low":   {1_200_000, "u=7, i", "", 0, imageBytes / 2},
+		"it is urgent at first":     {100_000, "", "", urgentBytesMax, urgentBytesMax + shareMax},
+		"then it shares":            {1_200_000, "", "", shareMin, shareMax},
+		"an update cannot raise it": {1_200_000, "", "u=0, i", shareMin, shareMax},
+		"a low urgency stays low":   {1_200_000, "u=7, i", "", 0, shareMin},
 	} {
 		runInSynctest(t, func(t *testing.T, n *network) {
 			e := start(t, setup{network: n, handler: func(w http.ResponseWriter, _ *http.Request) {
-				for range 16 {
+				for range 20 {
 					_, _ = w.Write(bodyOfSize(128 << 10))
 				}
 			}})
@@ -102,7 +105,7 @@ func TestLongResponseLosesItsUrgency(t *testing.T) {
 			download := c.sendWithPriority("/h/", "u=0, i")
 			read(download, 1, tt.early)
 			read(download, tt.after, tt.late)
-			image := c.sendWithPriority("/100000", "u=3, i")
+			image := c.sendWithPriority("/400000", "u=3, i")
 			var received atomic.Int64
 			done := make(chan struct{})
 			go func() {
