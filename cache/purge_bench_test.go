@@ -3,7 +3,11 @@ package cache
 import (
 	"bytes"
 	"fmt"
+	"net/http"
 	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
 
 	"edgecdn/cache/cachekey"
 	"edgecdn/cache/purged"
@@ -61,4 +65,54 @@ func unrelatedPurge(i int) purged.Purge {
 		p.Name = fmt.Sprintf("/other/%d/%d", i%10, i)
 	}
 	return p
+}
+
+// BenchmarkMissDuringPurges measures the CPU time of the whole process for a stored miss. Unrelated purges, and the
+// sweeps that drop them, follow a fixed number of misses, so that every run does the same work. The store stays
+// small, so that the passes hide little.
+func BenchmarkMissDuringPurges(b *testing.B) {
+	const urls = 5000
+	for _, missesPerSweep := range []int{0, 1000, 100} {
+		b.Run(fmt.Sprint("misses-per-sweep=", missesPerSweep), func(b *testing.B) {
+			c, requests := newHitCache(b, hitCase{}, 1)
+			r := requests[0]
+			hr, err := http.NewRequestWithContext(message.NewContext(b.Context(), r), "GET", "https://a.test/", nil)
+			if err != nil {
+				b.Fatal(err)
+			}
+			b.ReportAllocs()
+			storedBefore := c.stats.Stored.Load()
+			began := processTime(b)
+			for i := 1; b.Loop(); i++ {
+				r.Target = fmt.Sprint("/miss/", i%urls)
+				if err := c.store.Remove(c.store.Hasher().Key("https://a.test" + r.Target)); err != nil {
+					b.Fatal(err)
+				}
+				c.ServeHTTP(discardWriter{http.Header{}}, hr)
+				if missesPerSweep == 0 {
+					continue
+				}
+				if i%10 == 0 {
+					_, err = c.purges.Purge([]purged.Purge{unrelatedPurge(i / 10)})
+				}
+				if i%missesPerSweep == 0 && err == nil {
+					_, err = c.purges.Sweep(b.Context(), func() bool { return true })
+				}
+				if err != nil {
+					b.Fatal(err)
+				}
+			}
+			b.ReportMetric(float64(processTime(b)-began)/float64(b.N), "cpu-ns/miss")
+			b.ReportMetric(float64(c.stats.Stored.Load()-storedBefore)/float64(b.N), "stored/miss")
+		})
+	}
+}
+
+// processTime returns the CPU time of this process.
+func processTime(tb testing.TB) time.Duration {
+	var t unix.Timespec
+	if err := unix.ClockGettime(unix.CLOCK_PROCESS_CPUTIME_ID, &t); err != nil {
+		tb.Fatal(err)
+	}
+	return time.Duration(t.Nano())
 }
