@@ -22,26 +22,13 @@ func newTicketKey() (key [32]byte) {
 	return key
 }
 
-// rotateTicketKeys starts encrypting tickets with a new key, unless the keys come from SetTicketKeys.
+// rotateTicketKeys starts encrypting tickets with a new key.
 func (s *Server) rotateTicketKeys() {
 	s.liveMu.Lock()
 	defer s.liveMu.Unlock()
 	s.ticketKeysRotatedAt = time.Now()
-	if s.usesSharedTicketKeys {
-		return
-	}
 	keys := slices.Insert(slices.Clone(s.ticketKeys), 0, newTicketKey())
 	s.ticketKeys = keys[:min(len(keys), maxTicketKeys)]
-	s.liveConfig.Load().tlsConfigs.setTicketKeys(s.ticketKeys)
-}
-
-// SetTicketKeys installs session ticket keys that other nodes share, so that a client can resume at any
-// of them. The first key encrypts, and all decrypt. The server then stops generating its own keys. keys
-// must not be empty, and must not be stored beyond their use.
-func (s *Server) SetTicketKeys(keys [][32]byte) {
-	s.liveMu.Lock()
-	defer s.liveMu.Unlock()
-	s.ticketKeys, s.usesSharedTicketKeys = slices.Clone(keys), true
 	s.liveConfig.Load().tlsConfigs.setTicketKeys(s.ticketKeys)
 }
 

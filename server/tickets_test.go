@@ -160,16 +160,6 @@ func TestTicketKeysRotate(t *testing.T) {
 			}) {
 				t.Error("a reload forgot the keys")
 			}
-			e.SetTicketKeys([][32]byte{{1}})
-			if !resumesSession(t, e, test.quic, rotate(maxTicketKeys)) {
-				t.Error("keys from outside were rotated away")
-			}
-			if resumesSession(t, e, test.quic, func() { e.SetTicketKeys([][32]byte{{2}, {3}}) }) {
-				t.Error("keys from outside do not hold")
-			}
-			if !resumesSession(t, e, test.quic, func() { e.SetTicketKeys([][32]byte{{4}, {2}}) }) {
-				t.Error("the second key from outside does not open")
-			}
 		})
 	}
 }
