@@ -28,9 +28,17 @@ const (
 	TXTValuesMax   = 64 // per name
 	txtNameMax     = 230
 	txtBytesMax    = 255 // per value, which must fit one TXT string
-	txtTTL         = 30
 	txtLifetimeMax = 30 * 24 * time.Hour
 )
+
+// txtTTL returns the TTL of the temporary records at a canonical name. A domain and its wildcard are validated one
+// after the other at the same name, so the CA's resolver must not keep the first answer.
+func txtTTL(name string) uint32 {
+	if strings.HasPrefix(name, "_acme-challenge.") {
+		return 0
+	}
+	return 30
+}
 
 // CheckTXT validates a record without regard to any zone, and canonicalizes its name.
 func CheckTXT(t *TXTRecord, now time.Time) error {
@@ -124,7 +132,8 @@ func txtOverlay(records []TXTRecord) map[string]*owner {
 			all[t.Name] = o
 		}
 		o.rrsets[dns.TypeTXT] = append(o.rrsets[dns.TypeTXT], &dns.TXT{
-			Hdr: dns.RR_Header{Name: t.Name, Rrtype: dns.TypeTXT, Class: dns.ClassINET, Ttl: txtTTL}, Txt: []string{escapeTXT(t.Value)},
+			Hdr: dns.RR_Header{Name: t.Name, Rrtype: dns.TypeTXT, Class: dns.ClassINET, Ttl: txtTTL(t.Name)},
+			Txt: []string{escapeTXT(t.Value)},
 		})
 	}
 	for _, t := range records {
@@ -163,7 +172,7 @@ func (s *snapshot) applyTXTOverlay(name string, o *owner, wildcard bool) (*owner
 	both := slices.Concat(o.rrsets[dns.TypeTXT], t.rrsets[dns.TypeTXT])
 	for i, rr := range both { // all records of an RRset need the same TTL
 		both[i] = dns.Copy(rr)
-		both[i].Header().Ttl = txtTTL
+		both[i].Header().Ttl = txtTTL(t.name)
 	}
 	merged.rrsets[dns.TypeTXT] = both
 	return &merged, false

@@ -109,6 +109,36 @@ func TestTXTRecords(t *testing.T) {
 	}
 }
 
+func TestResolversKeepNoACMEChallenge(t *testing.T) {
+	cfg, key := signedZone(t)
+	cfg.Zones[0].Records = append(cfg.Zones[0].Records, `_acme-challenge.both 300 TXT "static"`, `_both 300 TXT "static"`)
+	cfg.ResponseLimits.Off = true
+	r := newTestResponder(t, cfg, twoNodes())
+	for _, test := range []struct {
+		name    string
+		records int
+		ttl     uint32
+	}{
+		{"_acme-challenge.example.com.", 1, 0},
+		{"_ACME-Challenge.shop.example.org.example.com.", 1, 0},
+		{"_acme-challenge.both.example.com.", 2, 0},
+		{"_acme-challenges.example.com.", 1, 30},
+		{"_both.example.com.", 2, 30},
+	} {
+		r.SetTXTRecords([]TXTRecord{{Name: test.name, Value: "temporary", Expires: time.Now().Add(time.Hour)}})
+		answer := exchange(t, r, dnssecQuery(test.name, dns.TypeTXT, true), "192.0.2.1", udp).Answer
+		verifyRRsets(t, key, answer)
+		if len(answer) != test.records+1 {
+			t.Errorf("%s: got %v, want %d records and a signature", test.name, answer, test.records)
+		}
+		for _, record := range answer {
+			if record.Header().Ttl != test.ttl {
+				t.Errorf("got %v, want a TTL of %d", record, test.ttl)
+			}
+		}
+	}
+}
+
 func TestInvalidTXTRecords(t *testing.T) {
 	cfg, _ := signedZone(t)
 	cfg.Zones[0].Records = append(cfg.Zones[0].Records, "_alias 300 CNAME www")
