@@ -235,6 +235,7 @@ var comboFeatures = []struct {
 	{"message streams", onApplication, 40, addMessageStreams},
 	{"tickets", onApplication, 50, addTickets},
 	{"full queue", onApplication, 30, addFullQueue},
+	{"Unix socket", onApplication, 40, addSocketOrigin},
 	{"connection logins", onApplication, 40, addConnectionLogins},
 	{"uploads", onApplication, 100, addUploads},
 }

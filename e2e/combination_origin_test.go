@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -34,6 +35,11 @@ const versionByALPN = "both"
 
 // startServer starts an origin that passes every request to the oracle, and returns its settings.
 func (s *comboSite) startServer(d dice, serve func(http.ResponseWriter, *http.Request, *comboRequest)) yamlBlock {
+	return s.startServerOn(nil, d, serve)
+}
+
+// startServerOn is like startServer, but serves on listener unless that is nil.
+func (s *comboSite) startServerOn(listener net.Listener, d dice, serve func(http.ResponseWriter, *http.Request, *comboRequest)) yamlBlock {
 	versions := oneOf(d, "http/1.1", "http/1.1", "http/1.1", "h2", "h2", versionByALPN, versionByALPN)
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
@@ -49,6 +55,10 @@ func (s *comboSite) startServer(d dice, serve func(http.ResponseWriter, *http.Re
 		s.round.oracle.checkOriginRequest(s, got)
 		serve(w, r, got)
 	}))
+	if listener != nil {
+		server.Listener.Close()
+		server.Listener = listener
+	}
 	s.round.t.Cleanup(server.Close)
 	server.Config.ErrorLog = log.New(io.Discard, "", 0) // handshakes of nodes that are being killed
 	settings := yamlBlock{"protocol": versions, "dial_timeout": waitTimeout.String()}

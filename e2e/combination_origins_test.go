@@ -3,6 +3,7 @@ package e2e
 // Second origins with traits of their own, for a folder of a site.
 
 import (
+	"net"
 	"net/http"
 	"strings"
 	"sync"
@@ -65,5 +66,20 @@ func addFullQueue(d dice, s *comboSite) {
 	s.mountOrigin("busy", origin, rules)
 	s.serve(comboResource{path: "/busy/news", mayOverload: true, respond: sendSlowly},
 		comboResource{path: "/busy/account", mayOverload: true, respond: sendSlowly, header: []string{"Cache-Control", "private"},
+			reads: readsHeader("X-Visitor"), requireExactVariant: true, unstorable: true})
+}
+
+// addSocketOrigin adds an origin on a Unix socket. Its other socket is missing, and no request may fail because of that.
+func addSocketOrigin(d dice, s *comboSite) {
+	path := socketPath(s.round.t)
+	origin := s.startServerOn(must(net.Listen("unix", path)), d, s.serveResource)
+	scheme, _, _ := strings.Cut(origin["url"].(string), ":")
+	origin.add(`url: "%s://app", endpoints: [{address: "unix:%s.missing"}, {address: "unix:%[2]s"}]`, scheme, path)
+	if s.round.cacheSharing && d.withPercentChance(50) {
+		origin.add(`shield: fra`)
+	}
+	s.mountOrigin("local", origin, "")
+	s.serve(comboResource{path: "/local/news"},
+		comboResource{path: "/local/account", header: []string{"Cache-Control", "private"},
 			reads: readsHeader("X-Visitor"), requireExactVariant: true, unstorable: true})
 }

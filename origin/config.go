@@ -264,6 +264,8 @@ func urlProblem(text string) string {
 	}
 	u, err := url.Parse(text)
 	switch {
+	case strings.HasPrefix(text, "unix:"), strings.HasPrefix(text, "http://unix:/"): // the second is nginx's form
+		return `a Unix socket belongs in endpoints: write {url: "http://app", endpoints: [{address: "unix:/run/app/app.sock"}]}`
 	case err != nil:
 		return fmt.Sprintf("%q is not a valid URL: use a form such as http://127.0.0.1:9000", text)
 	case u.Scheme != "http" && u.Scheme != "https" || u.Opaque != "":

@@ -19,6 +19,9 @@ func TestConfigValidate(t *testing.T) {
 		{"nothing", Config{}, []string{missing}},
 		{"scheme", Config{URL: "ftp://x"}, []string{`url: "ftp://x" must start with http:// or https://`}},
 		{"no scheme", Config{URL: "localhost:9000"}, []string{`url: "localhost:9000" must start with http:// or https://`}},
+		{"socket", Config{URL: "unix:/run/a.sock"}, []string{socketInURL}},
+		{"socket as in nginx", Config{URL: "http://unix:/run/a.sock:/"}, []string{socketInURL}},
+		{"host named unix", Config{URL: "http://unix:80/"}, nil},
 		{"no host", Config{URL: "http:///x"}, []string{`url: "http:///x" has no host`}},
 		{"port", Config{URL: "http://x:0"}, []string{`url: "0" is not a valid port: use 1 to 65535`}},
 		{"secret", Config{URL: "http://u:p@x"}, []string{"url: contains a user name or password: set the Authorization header in the host's request.set instead"}},
@@ -50,3 +53,6 @@ func TestConfigValidate(t *testing.T) {
 	}
 	(Config{URL: "http://x"}).WithDefaults().Validate(func(path, problem string) { t.Errorf("defaults: %s: %s", path, problem) })
 }
+
+const socketInURL = `url: a Unix socket belongs in endpoints: ` +
+	`write {url: "http://app", endpoints: [{address: "unix:/run/app/app.sock"}]}`

@@ -201,7 +201,7 @@ func (e *endpoint) dialH1(ctx context.Context, u *h1ConnRequest) (*h1Conn, error
 	if e.dialer.upstream.baseURL.Scheme == "https" {
 		nc, err = e.dialer.dialTLS(ctx, *u.client, u.serverName, protocolH1)
 	} else {
-		nc, err = e.dialer.dialTCP(ctx, *u.client)
+		nc, err = e.dialer.dialPlain(ctx, *u.client)
 	}
 	if err != nil {
 		return nil, err
@@ -232,7 +232,7 @@ func (e *endpoint) takeSpare(serverName string) net.Conn {
 // dialH2 opens a connection for net/http.
 func (e *endpoint) dialH2(ctx context.Context, serverName string) (net.Conn, error) {
 	if e.dialer.upstream.baseURL.Scheme == "http" {
-		return e.dialer.dialTCP(ctx, clientConn{})
+		return e.dialer.dialPlain(ctx, clientConn{})
 	}
 	if c := e.takeSpare(serverName); c != nil {
 		return c, nil

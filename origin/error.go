@@ -140,7 +140,7 @@ func connectKind(err error) Kind {
 		return KindDNSTimeout
 	case dns != nil:
 		return KindDNS
-	case errors.Is(err, syscall.ECONNREFUSED):
+	case errors.Is(err, syscall.ECONNREFUSED), isUnusableSocket(err):
 		return KindRefused
 	case errors.Is(err, syscall.ENETUNREACH), errors.Is(err, syscall.EHOSTUNREACH):
 		return KindUnroutable
@@ -156,6 +156,12 @@ func connectKind(err error) Kind {
 		return KindTerminated
 	}
 	return KindUnavailable
+}
+
+// isUnusableSocket reports whether a Unix socket is missing or forbidden. That is like a closed port.
+func isUnusableSocket(err error) bool {
+	op, ok := errors.AsType[*net.OpError](err)
+	return ok && op.Op == "dial" && op.Net == "unix" && !op.Timeout()
 }
 
 // isTLSAlert reports whether the peer ended the connection with a TLS alert. With TLS 1.3, the alert

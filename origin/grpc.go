@@ -53,7 +53,7 @@ func (e *endpoint) probeH2C(ctx context.Context) error {
 	if time.Since(e.h2cRefusedAt) < h2cReprobeInterval {
 		return nil
 	}
-	c, err := e.dialer.dialTCP(ctx, clientConn{})
+	c, err := e.dialer.dialPlain(ctx, clientConn{})
 	if err != nil {
 		return err
 	}

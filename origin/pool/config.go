@@ -42,7 +42,8 @@ const (
 
 // Endpoint is one server of the service.
 type Endpoint struct {
-	// Host and port of the endpoint. The port defaults to that of the origin or stream.
+	// Host and port of the endpoint. The port defaults to that of the origin or stream. An origin's endpoint
+	// may be a Unix socket: `unix:/run/app/app.sock`.
 	Address string `yaml:"address"`
 	// Relative share of traffic among endpoints of the same priority. `0` disables the endpoint. Default:
 	// 1.
@@ -221,6 +222,9 @@ func (c Config) Validate(report func(path, problem string)) {
 		} else {
 			seen[e.withPort(c.Port).Address] = i
 		}
+		if e.IsSocket() && c.Health.Port != 0 {
+			report("health.port", fmt.Sprintf("cannot be combined with %q, which has no port: remove one", e.Address))
+		}
 		checkRange(report, path("weight"), valueOrZero(e.Weight), 1, weightMax)
 		checkRange(report, path("priority"), e.Priority, 0, priorityMax)
 	}
@@ -376,7 +380,14 @@ func addressProblem(text string) string {
 	if text == "" {
 		return "is missing: set the host and port, such as 10.0.0.1:8080"
 	}
+	if path, isSocket := SocketPath(text); isSocket {
+		return socketPathProblem(path)
+	}
 	host, port := splitHostPort(text)
+	namesFile := host == "unix" && strings.Trim(port, "0123456789") != ""
+	if namesFile || strings.HasPrefix(text, "/") {
+		return fmt.Sprintf("%q is not a valid address: a Unix socket needs unix: and an absolute path", text)
+	}
 	if strings.Contains(text, "/") || host == "" || strings.ContainsAny(host, ":/@ \\?#[]\t\r\n") && !isIP(host) {
 		return fmt.Sprintf("%q is not a valid address: use a host and port, such as 10.0.0.1:8080 or [2001:db8::1]:8080", text)
 	}
@@ -409,11 +420,14 @@ func (e Endpoint) HasPort() bool {
 
 // withPort returns the endpoint with the default port and weight filled in.
 func (e Endpoint) withPort(port int) Endpoint {
+	e.Weight = cmp.Or(e.Weight, new(1))
+	if e.IsSocket() {
+		return e
+	}
 	host, own := splitHostPort(e.Address)
 	if own == "" {
 		own = strconv.Itoa(port)
 	}
 	e.Address = net.JoinHostPort(strings.ToLower(host), own)
-	e.Weight = cmp.Or(e.Weight, new(1))
 	return e
 }

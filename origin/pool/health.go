@@ -105,7 +105,7 @@ func (p *Pool) runProbes(ctx context.Context, e *endpoint) {
 			probe.Dial = e.name.Dialer(func(ctx context.Context, network, address string) (net.Conn, error) {
 				resolving.Store(false)
 				dialled.CompareAndSwap(nil, &address)
-				conn, err := new(net.Dialer).DialContext(ctx, network, address)
+				conn, err := DialEndpoint(ctx, new(net.Dialer).DialContext, network, address)
 				if err == nil {
 					dialled.Store(&address)
 				}

@@ -29,7 +29,7 @@ const (
 	hiddenFailureDelay = time.Minute
 )
 
-// Name is the host name of an endpoint, with its last known addresses. It is nil for an IP address.
+// Name is the host name of an endpoint, with its last known addresses. It is nil for an IP address or a socket.
 type Name struct {
 	pool    *Pool
 	host    string
@@ -64,7 +64,8 @@ type lookup struct {
 
 func (p *Pool) newName(address string) *Name {
 	host, _ := splitHostPort(address)
-	if _, err := netip.ParseAddr(host); err == nil {
+	_, isSocket := SocketPath(address)
+	if isSocket || isIP(host) {
 		return nil
 	}
 	return &Name{pool: p, host: host, resolve: nameServerDialer(new(net.Dialer).DialContext).resolve}

@@ -244,15 +244,16 @@ func (c *Config) validateEndpoints(report func(path, problem string)) {
 	if len(c.Endpoints) == 0 && c.Discover.Name == "" {
 		report("endpoints", `is missing: list at least one, such as {address: "10.0.0.5:5432"}, or use discover`)
 	}
-	if p.Port != 0 {
-		return
-	}
 	for i, e := range c.Endpoints {
-		if !e.HasPort() {
-			report(fmt.Sprintf("endpoints[%d].address", i), "needs a port, because the listeners do not share one port")
+		path := fmt.Sprintf("endpoints[%d].address", i)
+		switch {
+		case e.IsSocket():
+			report(path, "is a Unix socket, which only origins support: use a host and port")
+		case p.Port == 0 && !e.HasPort():
+			report(path, "needs a port, because the listeners do not share one port")
 		}
 	}
-	if c.Discover.Type == pool.DiscoverA {
+	if p.Port == 0 && c.Discover.Type == pool.DiscoverA {
 		report("discover.type", "A records provide no port, and the listeners do not share one port: use srv")
 	}
 }
