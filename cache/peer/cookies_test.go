@@ -65,3 +65,14 @@ func TestHitFromOlderReleaseNeedsExplicitTTL(t *testing.T) {
 	requester.expectBody("file session=bob", "Cookie: session=bob")
 	s.expectFetches(2)
 }
+
+func TestFileBehindACredentialHeaderIsNotShared(t *testing.T) {
+	_, requester, owner := startOwnerAndRequester(t, "", func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Vary", "Cookie")
+		r.Header.Set("Cookie", r.Header.Get("X-Api-Key"))
+		fileByCookie(w, r)
+	})
+	requester.expectBody("file k1", "X-Api-Key: k1")
+	requester.expectBody("file ")
+	owner.expectBody("file ")
+}

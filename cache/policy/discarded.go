@@ -61,7 +61,7 @@ func (d *DiscardedResponses) Add(status int, fields []message.Field, static bool
 // revalidation.
 func (d *DiscardedResponses) isReusable(status int, fields []message.Field, now time.Time) bool {
 	p := d.receive(status, fields, now)
-	p.Anonymous = !cachekey.SendsUnkeyedCookies(d.request)
+	p.SetCredentials(cachekey.AppendCredentials(nil, d.request))
 	_, authorized := d.request.Field("authorization")
 	ok, _ := shareable(d.route, &p, authorized)
 	return ok && p.Fresh(d.route)

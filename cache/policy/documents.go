@@ -4,7 +4,6 @@ package policy
 // notice, and a member often gets another one than a guest.
 
 import (
-	"slices"
 	"strings"
 	"time"
 
@@ -35,10 +34,16 @@ func (p *Received) IsGuessedDocument(rt *route.Route) bool {
 func (p *Response) limitGuessedDocument(fields []message.Field) {
 	if p.HasGuessedTTL() && isDocument(fields) {
 		p.freshUntil = min(p.freshUntil, p.ageZeroAt+int64(documentHeuristicMax))
+		p.guestsOnly = true
 		vary, _ := VaryNames(fields)
-		p.guestsOnly = !slices.Contains(vary, "cookie")
+		for _, name := range vary {
+			p.documentVary = append(p.documentVary, strings.Clone(name))
+		}
 	}
 }
 
-// GuestsOnly reports whether p must not serve a request that has cookies outside the key.
+// GuestsOnly reports whether p must not serve a request that has credentials outside the key and DocumentVary.
 func (p *Response) GuestsOnly() bool { return p.guestsOnly }
+
+// DocumentVary returns the names in Vary if GuestsOnly reports true. It does not allocate.
+func (p *Response) DocumentVary() []string { return p.documentVary }

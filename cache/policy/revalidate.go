@@ -99,7 +99,7 @@ func (p *Response) Updated(r *message.Request, update Received, marker *Response
 	}
 	names, _ := VaryNames(update.Fields)
 	storable, why := Storable(r, &update, -1)
-	if (!storable && why != reason.Cookie) || (len(names) > 0 && !marker.Covers(names)) {
+	if (!storable && !why.Has(reason.SparesGuests)) || (len(names) > 0 && !marker.Covers(names)) {
 		return nil
 	}
 	if groups, withinLimits := Groups(update.Fields, rt.Groups); !withinLimits || !keepsGroups(p, groups, rt.Groups) {

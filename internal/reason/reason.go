@@ -44,6 +44,7 @@ const (
 	OriginFailed                   // the response stands in for one that the origin did not give
 	SentToPeers                    // another node cannot tell from the header that it must not store the response
 	LacksTTL                       // a TTL from the configuration would help
+	SparesGuests                   // it follows from the request's credentials, so a guest's response may be stored
 )
 
 type row struct {

@@ -83,7 +83,7 @@ func (p *Proxy) openEvents(ctx context.Context, r *message.Request, lastID strin
 	isPersonal := policy.IsPersonal(r.Route, fields)
 	vary, _ := policy.VaryNames(fields)
 	got := p.Receive(r, resp, fields, sent)
-	got.Anonymous = p.IsAnonymous(r, out.Origin)
+	got.SetCredentials(p.AppendCredentials(nil, r, out.Origin))
 	_, coded := message.Get(got.Fields, "content-encoding")
 	if got.Code != http.StatusOK || !message.IsEventStream(got.Fields) || isPersonal || coded {
 		conditions := policy.ParseConditions(r.Fields)

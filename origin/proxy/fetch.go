@@ -69,7 +69,7 @@ func (p *Proxy) fetch(r *message.Request, q *originRequest) (Response, error) {
 		return Response{}, err
 	}
 	got := p.Receive(r, resp, fields, sent)
-	got.Anonymous = p.IsAnonymous(r, q.Origin)
+	got.SetCredentials(p.AppendCredentials(nil, r, q.Origin))
 	return got, nil
 }
 

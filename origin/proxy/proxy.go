@@ -111,10 +111,13 @@ func (p *Proxy) Stats() *Stats { return &p.stats }
 // IsLocal reports whether an origin is on this machine.
 func (p *Proxy) IsLocal(origin string) bool { return p.isLocalOrigin != nil && p.isLocalOrigin(origin) }
 
-// IsAnonymous reports whether a shared fetch for r sends the origin no cookies except those in the
-// cache key.
-func (p *Proxy) IsAnonymous(r *message.Request, origin string) bool {
-	return !cachekey.SendsUnkeyedCookies(r) || p.isReadOnly(origin)
+// AppendCredentials is cachekey.AppendCredentials for a fetch from an origin, which may see none.
+func (p *Proxy) AppendCredentials(names []string, r *message.Request, origin string) []string {
+	all := cachekey.AppendCredentials(names, r)
+	if len(all) > len(names) && p.isReadOnly(origin) {
+		return names
+	}
+	return all
 }
 
 // isReadOnly reports whether an origin is a directory, a bucket or a published site. These see no credentials.

@@ -1,0 +1,45 @@
+package cachekey
+
+// credentials.go finds the headers by which an origin may recognise a client. Authorization has its own rules
+// (RFC 9111 3.5).
+
+import (
+	"slices"
+	"strings"
+
+	"edgecdn/request/message"
+	"edgecdn/request/route"
+)
+
+// credentialSuffixes match names such as X-API-Key, Private-Token and X-Auth. "session" is missing on purpose:
+// video players and npm name one in every request, and would lose their collapsing.
+var credentialSuffixes = [...]string{"key", "token", "auth", "-authorization", "secret", "jwt"}
+
+// AppendCredentials appends the names of the headers that a shared fetch for r would carry, that may identify the
+// client, and that the key does not cover: "cookie", and those that look like credentials.
+func AppendCredentials(names []string, r *message.Request) []string {
+	if SendsUnkeyedCookies(r) {
+		names = append(names, "cookie")
+	}
+	for i := range r.Fields {
+		name := r.Fields[i].Name
+		if isCredentialName(name) && !ListsHeader(r.Route.Key.Headers, name) && !r.Route.Request.Removes(name) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+func isCredentialName(name string) bool {
+	for _, suffix := range credentialSuffixes {
+		if strings.HasSuffix(name, suffix) {
+			return !message.IsHopByHop(name)
+		}
+	}
+	return false
+}
+
+// ListsHeader reports whether a key that has the listed headers also has this one, which may be another spelling.
+func ListsHeader(list []string, name string) bool {
+	return slices.ContainsFunc(list, func(listed string) bool { return route.SameHeaderName(listed, name) })
+}
