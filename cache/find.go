@@ -130,6 +130,8 @@ func obsoleteReason(r *message.Request, key string, stored *store.Stored) (why r
 		return reason.Unverified
 	case p.MayOutliveLink(key):
 		return reason.SignedLink
+	case p.RefusesRange():
+		return reason.Status
 	}
 	return reason.None
 }

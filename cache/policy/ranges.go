@@ -247,3 +247,7 @@ func SingleRangeEnd(value string) int64 {
 	off, n, _ := parseRange(value, math.MaxInt64)
 	return off + n
 }
+
+// RefusesRange reports whether p is a 416, which concerns one client's range. Releases up to 0.8 stored it as the
+// response for its URL.
+func (p *Response) RefusesRange() bool { return p.status == 416 }

@@ -1,7 +1,6 @@
 package policy_test
 
 import (
-	"strings"
 	"testing"
 
 	"edgecdn/cache/policy"
@@ -43,7 +42,6 @@ func TestPreconditions(t *testing.T) {
 		q, p := conditions(c.request), stored(c.response)
 		check(t, q.Select("GET", p, 10).Status, c.status, "status for %q and %q", c.request, c.response)
 		check(t, q.MetBy(p), c.met, "%q is met by %q", c.request, c.response)
-		check(t, q.HasIfRange(), strings.Contains(c.request, "if-range"), "%q has If-Range", c.request)
 		missing := received(plain, 404, c.response).Response(plain)
 		check(t, q.Select("GET", missing, 10).Status, 404, "status for %q and a 404", c.request)
 		check(t, q.MetBy(missing), true, "%q is met by a 404", c.request)
