@@ -7,14 +7,25 @@ import (
 
 	"edgecdn/cache/cachekey"
 	"edgecdn/cache/policy"
+	"edgecdn/request/message"
 )
+
+// isUploadProbe reports whether r asks how much of a resumable upload has arrived, which a GET does not tell.
+func isUploadProbe(r *message.Request) bool {
+	if r.Method != http.MethodHead {
+		return false
+	}
+	_, tus := r.Field("tus-resumable")
+	_, draft := r.Field("upload-draft-interop-version")
+	return tus || draft
+}
 
 // beginHead registers a HEAD as in flight before it is forwarded, or returns nil if its response cannot update a
 // stored one. The caller unregisters it.
 func (x *exchange) beginHead() *fill {
 	r := x.r
 	if r.Method != http.MethodHead || r.Route.Bypass || !cachekey.IsKeyable(r) || cachekey.ResponseIsNotForKey(r) ||
-		cachekey.NormalizesHeader(r) || hasGraphQLCookie(r) {
+		cachekey.NormalizesHeader(r) || hasGraphQLCookie(r) || r.HasBody || isUploadProbe(r) {
 		return nil
 	}
 	return x.beginPassedFill()
@@ -22,7 +33,7 @@ func (x *exchange) beginHead() *fill {
 
 // updateFromHead updates the stored response if a HEAD response matches it, and otherwise deletes it.
 // It reports whether the response was updated. f is from beginHead.
-func (x *exchange) updateFromHead(f *fill, resp *http.Response, got *policy.Received) (updated bool) {
+func (x *exchange) updateFromHead(f *fill, resp *http.Response, got *policy.Received, now int64) (updated bool) {
 	c, r := x.cache, x.r
 	f.lookup = c.find(r)
 	defer f.lookup.close()
@@ -31,6 +42,9 @@ func (x *exchange) updateFromHead(f *fill, resp *http.Response, got *policy.Rece
 		!x.conds.MayShare(p) || c.excludesMember(r, p) || c.fetchedAt(f.lookup.stored) > f.began ||
 		f.lookup.stored.Meta().Order > f.order {
 		return false // the stored response cannot be compared with the HEAD response, or may be newer
+	}
+	if len(p.Validators()) == 0 && p.Usable(now) == policy.UseFresh {
+		return false // nothing shows a change, and any client can have a HEAD forwarded
 	}
 	size := p.Size()
 	if !p.Sliced() {

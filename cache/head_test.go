@@ -136,3 +136,18 @@ func TestAbandonedFillIsNotJoined(t *testing.T) {
 		close(gate)
 	})
 }
+
+func TestHEADWithBodyChangesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, o := newRangeFixture(t, 100, false)
+		b.wantContent("", o.bytes(0, 100))
+		o.etag = `"v2"`
+		head := b.request("HEAD", "/file")
+		head.HasBody = true
+		b.do(t.Context(), head)
+		b.wantContent("", o.bytes(0, 100))
+		if len(o.requestedRanges) != 2 {
+			t.Errorf("the origin got %d requests, want one GET and the HEAD", len(o.requestedRanges))
+		}
+	})
+}
