@@ -7,6 +7,7 @@ import (
 
 	"edgecdn/cache/cachekey"
 	"edgecdn/internal/reason"
+	"edgecdn/request/message"
 	"edgecdn/request/route"
 )
 
@@ -62,4 +63,30 @@ func TestHitWithGuessedTTLAndQueryAllocatesNothing(t *testing.T) {
 			t.Errorf("%v allocations, want none", allocs)
 		}
 	})
+}
+
+func TestHitWithCredentialOrSpellingAllocatesNothing(t *testing.T) {
+	for target, response := range map[string]string{
+		"/document":            "200\nContent-Type: text/html\nLast-Modified: {date-10h}\nVary: X-Api-Key\n\npage",
+		"/link?to=a%2fb&sig=1": "200\nCache-Control: max-age=60\n\nfile",
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			b := newFixture(t, route.Host{}, false)
+			b.setOrigin(scriptedResponse([]byte(response)))
+			key := message.Field{"x-api-key", "k1"}
+			b.do(t.Context(), b.request("GET", target, key))
+			synctest.Wait()
+			r := b.request("GET", target, key)
+			allocs := testing.AllocsPerRun(100, func() {
+				hit, ok := b.cache.Lookup(r)
+				if !ok {
+					t.Fatalf("%s: want a hit", target)
+				}
+				hit.Release()
+			})
+			if allocs != 0 {
+				t.Errorf("%s: %v allocations, want none", target, allocs)
+			}
+		})
+	}
 }

@@ -22,7 +22,11 @@ const targetBytesMax = 16 << 10
 // Append appends r's primary key: the URL, then one line for each other input, such as a configured header
 // or cookie. Targets have no line breaks, so lines cannot be forged.
 func Append(b []byte, r *message.Request) []byte {
+	start := len(b)
 	b = AppendURL(b, r)
+	if !target.IsCanonical(r.Query()) && HasLinkParameter(message.UnsafeString(b[start:])) {
+		b = appendSpelling(b, r)
+	}
 	if r.Route.RulesKey != "" {
 		b = append(append(appendLine(b, "@rules"), '='), r.Route.RulesKey...)
 	}
@@ -73,8 +77,7 @@ func AppendURL(b []byte, r *message.Request) []byte {
 	return AppendTarget(b, r)
 }
 
-// AppendTarget appends the canonical target with only the query parameters that are in the key. A shared
-// fetch requests this target.
+// AppendTarget appends the canonical target with only the query parameters that are in the key.
 func AppendTarget(b []byte, r *message.Request) []byte {
 	path, query := message.SplitTarget(r.Target)
 	at := len(b)
@@ -88,6 +91,16 @@ func AppendTarget(b []byte, r *message.Request) []byte {
 		}
 	}
 	return target.Rewrite(b, at)
+}
+
+// AppendFetchTarget appends the target of a shared fetch. It is that of the key, but a signed link's parameters keep
+// their escapes, which the signature may cover.
+func AppendFetchTarget(b []byte, r *message.Request) []byte {
+	if target.IsCanonical(r.Query()) || !IsSignedLink(r) {
+		return AppendTarget(b, r)
+	}
+	b = append(b, target.Canonical(r.Path())...)
+	return r.Route.AppendQuery(append(b, '?'), r.Query())
 }
 
 func appendLine(b []byte, name string) []byte { return append(append(append(b, '\n'), name...), ':') }

@@ -4,6 +4,7 @@ package cachekey
 // that edge verifies itself are not in the key.
 
 import (
+	"net/http"
 	"strings"
 
 	"edgecdn/internal/target"
@@ -28,6 +29,28 @@ func HasLinkParameter(key string) bool {
 		}
 	}
 	return false
+}
+
+// appendSpelling appends a line with a signed link's parameters as they were sent, unless they are canonical. The
+// origin receives that spelling, so its response must serve no other.
+func appendSpelling(b []byte, r *message.Request) []byte {
+	withLine := append(appendLine(b, "@query"), '=')
+	start := len(withLine)
+	withLine = r.Route.AppendQuery(withLine, r.Query())
+	if target.IsCanonical(message.UnsafeString(withLine[start:])) {
+		return withLine[:len(b)]
+	}
+	return withLine
+}
+
+// MayRefuseChangedTarget reports whether a shared fetch may have got this status only because its target is not r's.
+// A signature or a Digest login may cover the spelling of the path, and a signed link also the parameters that the
+// key drops or sorts. Other refusals do not count: the fetch may have used up a link, or counted as a wrong attempt.
+func MayRefuseChangedTarget(r *message.Request, status int) bool {
+	if status != http.StatusBadRequest && status != http.StatusUnauthorized && status != http.StatusForbidden {
+		return false
+	}
+	return !target.IsCanonical(r.Path()) || (IsSignedLink(r) && string(AppendFetchTarget(nil, r)) != r.Target)
 }
 
 func isLinkParameter(name string) bool {

@@ -11,7 +11,7 @@ import (
 // Canonical returns the canonical form of a target, or of any part of one that does not split an
 // escape. It allocates only if the result differs from raw.
 func Canonical(raw string) string {
-	if isCanonical(raw) {
+	if IsCanonical(raw) {
 		return raw
 	}
 	return string(Rewrite([]byte(raw), 0))
@@ -43,7 +43,8 @@ func Rewrite(b []byte, from int) []byte {
 	return b[:to]
 }
 
-func isCanonical(raw string) bool {
+// IsCanonical reports whether Canonical would return raw.
+func IsCanonical(raw string) bool {
 	for i := 0; i < len(raw); i++ {
 		next := strings.IndexByte(raw[i:], '%')
 		if next < 0 {

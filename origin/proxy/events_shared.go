@@ -89,7 +89,7 @@ func (p *Proxy) openEvents(ctx context.Context, r *message.Request, lastID strin
 		conditions := policy.ParseConditions(r.Fields)
 		storable, why := policy.Storable(r, &got.Received, resp.ContentLength)
 		if own != nil && !storable && got.Code < 500 && !conditions.HasOriginPreconditions() &&
-			!cachekey.SharedFetchMayDiffer(r) && unlink() {
+			!cachekey.SharedFetchMayDiffer(r) && !cachekey.MayRefuseChangedTarget(r, got.Code) && unlink() {
 			own <- &unsharedResponse{got, why, context.AfterFunc(ctx, func() { cancel(); _ = resp.Body.Close() }), cancel}
 			return nil, nil, relay.ErrNotShareable
 		}

@@ -149,7 +149,7 @@ func (p *Proxy) newRequestHeader(r *message.Request, asIs bool, origin string, m
 	fields = p.appendForwarded(fields, r, originHost(r, asIs))
 	target := r.Target
 	if !asIs {
-		target = message.UnsafeString(cachekey.AppendTarget(make([]byte, 0, len(target)), r))
+		target = message.UnsafeString(cachekey.AppendFetchTarget(make([]byte, 0, len(target)), r))
 	}
 	if id := r.Trace.ID(); id != "" {
 		fields = message.Set(fields, trace.IDField, id)
