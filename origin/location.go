@@ -12,8 +12,21 @@ import (
 )
 
 // rewriteLocation removes the origin's own address from a response's Location header.
-func (up *upstream) rewriteLocation(m *message, header http.Header, fields []Field) {
-	changeLocation(header, fields, func(location string) string { return up.relativeLocation(m, location) })
+func (up *upstream) rewriteLocation(m *message, resp *http.Response, fields []Field) {
+	changeLocation(resp.Header, fields, func(location string) string {
+		return up.relativeLocation(m, resp.StatusCode, location)
+	})
+}
+
+// repeatsMethod reports whether a browser follows a response's Location with the same method (RFC 9110 15.4).
+func repeatsMethod(method string, status int) bool {
+	switch status {
+	case http.StatusTemporaryRedirect, http.StatusPermanentRedirect:
+		return true
+	case http.StatusMovedPermanently, http.StatusFound:
+		return method != http.MethodPost
+	}
+	return method == http.MethodGet || method == http.MethodHead
 }
 
 // changeLocation applies change to the Location header, whether it is in header or in fields.
@@ -29,9 +42,9 @@ func changeLocation(header http.Header, fields []Field, change func(string) stri
 }
 
 // relativeLocation strips the origin's own address from location, so that the client resolves it
-// against the address that it used. A redirect to the request's own target is left unchanged: it
-// switches from http to https or similar, and would loop if it were relative.
-func (up *upstream) relativeLocation(m *message, location string) string {
+// against the address that it used. A redirect that repeats the request's method and target is left
+// unchanged: it switches from http to https or similar, and would loop if it were relative.
+func (up *upstream) relativeLocation(m *message, status int, location string) string {
 	u, err := url.Parse(location)
 	if err != nil || u.Host == "" || u.User != nil || !up.isOwnURL(m, u) {
 		return location
@@ -55,7 +68,7 @@ func (up *upstream) relativeLocation(m *message, location string) string {
 		}
 	}
 	switch {
-	case path == m.Target:
+	case path == m.Target && repeatsMethod(m.Method, status):
 		return location
 	case strings.HasPrefix(path, "//"):
 		return "/." + path // a leading "//" would be read as a host

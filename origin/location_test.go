@@ -1,6 +1,7 @@
 package origin
 
 import (
+	"fmt"
 	"io"
 	"net/http"
 	"sync/atomic"
@@ -66,5 +67,38 @@ func TestLocationRewriting(t *testing.T) {
 		io.Copy(io.Discard, resp.Body)
 		resp.Body.Close()
 		want(t, c.from, firstValue(fields, "location"), c.to)
+	}
+}
+
+// A Location with the request's own target keeps the origin's address only if the client could loop.
+func TestLocationOfTheRequestedTarget(t *testing.T) {
+	var status atomic.Int64
+	b := newBackend(t)
+	absolute := "http://" + b.address + "/form"
+	b.setHandler(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Location", absolute)
+		w.WriteHeader(int(status.Load()))
+	})
+	f := newFixture(t, Config{URL: "http://" + b.address, Locations: true})
+	for _, c := range []struct {
+		method   string
+		status   int64
+		location string
+	}{
+		{"POST", 301, "/form"}, {"POST", 302, "/form"}, {"POST", 303, "/form"}, {"PUT", 303, "/form"},
+		{"PUT", 201, "/form"}, {"POST", 307, absolute}, {"POST", 308, absolute}, {"PUT", 301, absolute},
+		{"DELETE", 302, absolute}, {"GET", 303, absolute}, {"HEAD", 302, absolute},
+	} {
+		status.Store(c.status)
+		r, err := http.NewRequestWithContext(t.Context(), c.method, "http://client.example/", nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		resp, fields, err := f.Forward(originRequest(r, "/form", nil))
+		if err != nil {
+			t.Fatal(err)
+		}
+		resp.Body.Close()
+		want(t, fmt.Sprint(c.method, " ", c.status), firstValue(fields, "location"), c.location)
 	}
 }
