@@ -18,7 +18,7 @@ import (
 func (x *exchange) beginPost() *fill {
 	r := x.r
 	if r.Method != http.MethodPost || r.Route.Bypass || r.Route.GraphQL || !cachekey.IsKeyable(r) ||
-		cachekey.ResponseIsNotForKey(r) || cachekey.NormalizesHeader(r) {
+		cachekey.ResponseIsNotForKey(r) || cachekey.NormalizesHeader(r) || r.OverridesMethod {
 		return nil
 	}
 	return x.beginPassedFill()

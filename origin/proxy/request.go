@@ -23,7 +23,8 @@ import (
 )
 
 // isUntrusted reports whether a header would let a client influence the origin without changing the
-// cache key. Such headers are dropped.
+// cache key. Such headers are dropped, so each needs a line in the HTTP reference and in
+// TestOriginSeesOnlyListedDifferences.
 func isUntrusted(name string) bool {
 	switch name {
 	case "forwarded", "x-real-ip", "x-client-ip", "true-client-ip", "x-original-url", "x-original-host",
@@ -45,10 +46,12 @@ func identifiesClient(name string) bool {
 	return false
 }
 
-// allowsUntrusted reports whether an untrusted header is forwarded anyway: either it is in the cache key, so
-// it affects no other client, or it comes from forward authentication.
+// allowsUntrusted reports whether an untrusted header is forwarded anyway: it is in the cache key, so it affects no
+// other client, or it comes from forward authentication, or it is a method override that evades nothing.
 func allowsUntrusted(name string, r *message.Request) bool {
-	return slices.Contains(r.Route.Key.Headers, name) && !identifiesClient(name) || r.Route.IsForwardAuthHeader(name)
+	keyed := slices.Contains(r.Route.Key.Headers, name) && !identifiesClient(name)
+	overrides := r.OverridesMethod && r.Method == http.MethodPost // a GraphQL query has become a GET
+	return keyed || r.Route.IsForwardAuthHeader(name) || (overrides && message.IsMethodOverride(name))
 }
 
 var headerSeparatorReplacer = strings.NewReplacer("_", "-", ".", "-")

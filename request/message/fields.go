@@ -138,6 +138,11 @@ func DropContentChecksums(fields []Field) []Field {
 	return slices.DeleteFunc(fields, func(f Field) bool { return IsContentChecksum(f.Name) })
 }
 
+// IsMethodOverride reports whether a header names the method that a POST stands for.
+func IsMethodOverride(name string) bool {
+	return name == "x-http-method-override" || name == "x-http-method" || name == "x-method-override"
+}
+
 // HasNoBody reports whether a final status never has a body (RFC 9110 6.4.1).
 func HasNoBody(status int) bool { return status == 204 || status == 304 }
 

@@ -75,6 +75,8 @@ type Request struct {
 	// sender.
 	ViaUntrustedProxy bool
 	HasBody           bool // a body follows, even an empty chunked one
+	// OverridesMethod is set if a POST names another method in a header, and its route treats both alike.
+	OverridesMethod bool
 	// CanSendFile is set if the engine can send a hit's body directly from a file.
 	CanSendFile bool
 	// Preload requests that the response be stored however rarely it is used.
