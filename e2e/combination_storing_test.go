@@ -30,6 +30,8 @@ var storageFixedConfigSites = []fixedConfigSite{
 	{"error-page", onApplication, func(d dice, s *comboSite) { probeFallbackResponses(d, s, ", status: 404") }},
 	{"try", onApplication, probeTrySetting},
 	{"s3-server", onApplication, probeS3Server},
+	{"range-faults", onApplication, probeRangeFaults},
+	{"checked", onApplication, probeCheckedRequests},
 }
 
 const (
