@@ -1,6 +1,10 @@
 # WordPress on another machine. Guests share pages for an hour, whatever other cookies they have. Visitors
 # who are logged in, have unlocked a post, have commented or have a cart get their own pages. If a plugin has
 # a session cookie, add it to `cookies`; until then its users get the guests' pages.
+#
+# WordPress deletes and revokes with a POST and X-HTTP-Method-Override. edge drops that header on a route with `ask`
+# or `signed`, if `methods` lacks the named method, or if a rule treats it differently from POST, as a rate limit for
+# `methods: [POST]` does. "Move to trash" and "Revoke" then silently fail, so keep such settings off the REST API.
 server:
   http: [":80"] # https: docs/guides/tls.md
 origins:
