@@ -20,8 +20,10 @@ const (
 	lagMax             = time.Second
 	discardedRoundsMax = 2
 
-	failedTotalRow = "all failed requests"
-	slowTotalRow   = "all slow requests"
+	failedTotalRow        = "failed requests, basic cells"
+	slowTotalRow          = "slow requests, basic cells"
+	furtherFailedTotalRow = "failed requests, further cells"
+	furtherSlowTotalRow   = "slow requests, further cells"
 )
 
 // originSetup is how a proxy is told to use its endpoints.
@@ -55,27 +57,73 @@ type eventStep struct {
 	state    endpointState
 }
 
+var (
+	hangEvent        = originEvent{"hang", 1, []eventStep{{5, 0, stateHanging}, {40, 0, stateUp}}}
+	deadMachineEvent = originEvent{"dead machine", 1, []eventStep{{5, 0, stateDead}, {40, 0, stateUp}}}
+	unavailableEvent = originEvent{"503", 2, []eventStep{{5, 0, stateUnavailable}, {40, 0, stateUp}}}
+)
+
+// originEvents are those of the basic cells.
 var originEvents = []originEvent{
 	{"restart", 1, []eventStep{{5, 0, stateStopped}, {25, 0, stateUp}, {28, 1, stateStopped}, {48, 1, stateUp}}},
-	{"hang", 1, []eventStep{{5, 0, stateHanging}, {40, 0, stateUp}}},
-	{"dead machine", 1, []eventStep{{5, 0, stateDead}, {40, 0, stateUp}}},
+	hangEvent,
+	deadMachineEvent,
 	{"500", 2, []eventStep{{5, 0, stateFailing}, {40, 0, stateUp}}},
 	{"both crash", 2, []eventStep{{5, 0, stateCrashed}, {5, 1, stateCrashed}, {25, 0, stateUp}}},
 }
 
-// failoverCase is a row of the table.
-type failoverCase struct {
-	setup originSetup
-	event originEvent
+// variant is how a further cell differs from the basic ones. It also has the proxy's default header timeout.
+type variant struct {
+	name      string // "" in a basic cell
+	impatient bool   // clients have shortPatience
+	oneURL    bool   // all requests are POSTs for it
+	http2     bool   // to the endpoints
 }
 
-// failoverCases returns every set-up in every event that applies to it.
+// furtherCases are played by the set-ups with two endpoints and no health checks.
+var furtherCases = []struct {
+	variant variant
+	events  []originEvent
+}{
+	{variant{name: "impatient", impatient: true}, []originEvent{hangEvent, deadMachineEvent}},
+	{variant{name: "one URL", oneURL: true}, []originEvent{hangEvent, unavailableEvent}},
+	{variant{name: "HTTP/2", http2: true}, []originEvent{deadMachineEvent}},
+}
+
+// failoverCase is a row of the table.
+type failoverCase struct {
+	setup   originSetup
+	event   originEvent
+	variant variant
+}
+
+// isBasic reports whether c is one of the cases whose totals are compared between releases. Do not add to them.
+func (c failoverCase) isBasic() bool { return c.variant == variant{} }
+
+func (c failoverCase) title() string {
+	if c.isBasic() {
+		return c.setup.name + ": " + c.event.name
+	}
+	return c.setup.name + ", " + c.variant.name + ": " + c.event.name
+}
+
+// failoverCases returns every set-up in every event that applies to it, and then the further cases.
 func failoverCases() []failoverCase {
 	var cases []failoverCase
 	for _, setup := range originSetups {
 		for _, event := range originEvents {
 			if setup.endpoints >= event.endpointsMin {
-				cases = append(cases, failoverCase{setup, event})
+				cases = append(cases, failoverCase{setup: setup, event: event})
+			}
+		}
+	}
+	for _, setup := range originSetups {
+		if setup.endpoints < 2 || setup.checked {
+			continue
+		}
+		for _, further := range furtherCases {
+			for _, event := range further.events {
+				cases = append(cases, failoverCase{setup, event, further.variant})
 			}
 		}
 	}
@@ -87,11 +135,14 @@ const failoverText = "Failed / slow requests, of the %d in each cell: %d a secon
 	"A request counts as *failed* only if an endpoint was up when it was sent. " +
 	"It is *slow* if it takes %v or more, whether it fails or not.\n\n" +
 	"- *restart*: each endpoint in turn finishes its requests, and refuses connections for 20 s.\n" +
-	"- *hang*, *dead machine*, *500*: for 35 s, the first endpoint accepts connections but answers nothing, " +
-	"drops all packets, or answers everything with 500.\n" +
-	"- *both crash*: both endpoints reset their connections, and the first returns after 20 s."
+	"- *hang*, *dead machine*, *500*, *503*: for 35 s, the first endpoint accepts connections but answers nothing, " +
+	"drops all packets, or answers everything with that status.\n" +
+	"- *both crash*: both endpoints reset their connections, and the first returns after 20 s.\n\n" +
+	"The 26 *basic* cells are the same in each release. In the *further* ones, clients are *impatient* and wait " +
+	"3 s instead of 25 s, all requests are POSTs for *one URL*, or the endpoints speak *HTTP/2*, except to nginx."
 
-const failoverNote = "All proxies get 5 s to connect and 10 s for a response header, and write no access log. " +
+const failoverNote = "All proxies get 5 s to connect, and write no access log. " +
+	"They wait 10 s for a response header, but in the further cells 60 s, the default of edge and nginx. " +
 	"*Checked* means HTTP health checks, every 5 s by edge and every 2 s by HAProxy. " +
 	"Otherwise edge has its defaults and no checks, and HAProxy has TCP checks. " +
 	"HAProxy has `retries 3`, `option redispatch 1` and, except for POST, `retry-on all-retryable-errors`. " +
@@ -113,7 +164,8 @@ func measureFailover(ctx context.Context, s *suite, t *benchmarkTopic) (*result,
 		if err != nil {
 			return nil, err
 		}
-		fmt.Printf("%s %v, at most %v late\n", t.name, round.totals(), lag.Round(time.Millisecond))
+		basic, further := round.totals(cases)
+		fmt.Printf("%s %v, further %v, at most %v late\n", t.name, basic, further, lag.Round(time.Millisecond))
 		switch {
 		case lag <= lagMax:
 			rounds = append(rounds, round)
@@ -177,16 +229,21 @@ func (s *suite) playFailoverRound(
 	return slices.Collect(slices.Chunk(counts, len(cases))), lag, nil
 }
 
-// totals returns the sum of each proxy's cells.
-func (r failoverRound) totals() []requestCounts {
-	totals := make([]requestCounts, len(r))
+// totals returns the sums of each proxy's basic cells, and of its further ones.
+func (r failoverRound) totals(cases []failoverCase) (basic, further []requestCounts) {
+	basic = make([]requestCounts, len(r))
+	further = make([]requestCounts, len(r))
 	for proxy, cells := range r {
-		for _, cell := range cells {
-			totals[proxy].failed += cell.failed
-			totals[proxy].slow += cell.slow
+		for i, cell := range cells {
+			total := &further[proxy]
+			if cases[i].isBasic() {
+				total = &basic[proxy]
+			}
+			total.failed += cell.failed
+			total.slow += cell.slow
 		}
 	}
-	return totals
+	return basic, further
 }
 
 // medianRound returns the median of each count, rounded to whole requests.
@@ -206,23 +263,29 @@ func medianRound(rounds []failoverRound) failoverRound {
 	return medians
 }
 
-// failoverRows returns the two rows of totals, and then a row for each case. Only the totals have ratios, because
+// failoverRows returns the rows of totals, and then a row for each case. Only the totals have ratios, because
 // many cells are zero.
 func failoverRows(cases []failoverCase, rounds []failoverRound) [][]string {
 	medians := medianRound(rounds)
-	var failed, slow []float64
-	for _, total := range medians.totals() {
-		failed = append(failed, float64(total.failed))
-		slow = append(slow, float64(total.slow))
-	}
-	rows := [][]string{formatRow(failedTotalRow, "%.0f", failed), formatRow(slowTotalRow, "%.0f", slow)}
+	basic, further := medians.totals(cases)
+	rows := totalRows(failedTotalRow, slowTotalRow, basic)
+	rows = append(rows, totalRows(furtherFailedTotalRow, furtherSlowTotalRow, further)...)
 	for i, c := range cases {
 		line := make([]string, len(rows[0]))
-		line[0] = c.setup.name + ": " + c.event.name
+		line[0] = c.title()
 		for proxy, cells := range medians {
 			line[1+proxy] = cells[i].String()
 		}
 		rows = append(rows, line)
 	}
 	return rows
+}
+
+func totalRows(failedName, slowName string, totals []requestCounts) [][]string {
+	var failed, slow []float64
+	for _, total := range totals {
+		failed = append(failed, float64(total.failed))
+		slow = append(slow, float64(total.slow))
+	}
+	return [][]string{formatRow(failedName, "%.0f", failed), formatRow(slowName, "%.0f", slow)}
 }

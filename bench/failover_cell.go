@@ -21,6 +21,7 @@ const (
 	slowRequestMin    = 2 * time.Second
 	// clientPatience also limits a cell to 125 requests at once.
 	clientPatience = 25 * time.Second
+	shortPatience  = 3 * time.Second
 )
 
 // requestCounts counts the requests that suffered. One request can be both failed and slow.
@@ -108,7 +109,7 @@ func (c *failoverCell) takeSteps(elapsed time.Duration) error {
 // countRequest sends the n-th request. A failure is the proxy's only if the request was answerable.
 func (c *failoverCell) countRequest(ctx context.Context, n int, answerable bool) {
 	began := time.Now()
-	err := c.exchange(ctx, trafficRequest(n))
+	err := c.exchange(ctx, c.trafficRequest(n))
 	took := time.Since(began)
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -125,7 +126,10 @@ type cellRequest struct{ method, path, body string }
 
 // trafficRequest returns the n-th request. A cacheable URL returns every 4 s and is fresh for 6 s, so half of
 // its requests are hits.
-func trafficRequest(n int) cellRequest {
+func (c *failoverCell) trafficRequest(n int) cellRequest {
+	if c.variant.oneURL {
+		return cellRequest{http.MethodPost, "/graphql", "a=1"}
+	}
 	switch n % 5 {
 	case 0, 2:
 		return cellRequest{http.MethodGet, fmt.Sprint(cacheablePrefix, n%(4*requestsPerSecond)), ""}
@@ -138,7 +142,11 @@ func trafficRequest(n int) cellRequest {
 
 // exchange fails unless the first attempt gets an endpoint's whole response.
 func (c *failoverCell) exchange(ctx context.Context, r cellRequest) error {
-	ctx, cancel := context.WithTimeout(ctx, clientPatience)
+	patience := clientPatience
+	if c.variant.impatient {
+		patience = shortPatience
+	}
+	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	// net/http silently repeats a GET if the proxy closes a reused connection instead of answering.
 	attempts := 0

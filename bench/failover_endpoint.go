@@ -31,12 +31,13 @@ const (
 	stateCrashed endpointState = iota // resets its connections, and refuses new ones
 	stateStopped                      // finishes its requests, and refuses new connections
 	stateUp
-	stateFailing // answers everything with 500 at once
-	stateHanging // accepts connections, and answers nothing
-	stateDead    // drops all packets, and has lost its connections when it returns
+	stateFailing     // answers everything with 500 at once
+	stateUnavailable // answers everything with 503 at once
+	stateHanging     // accepts connections, and answers nothing
+	stateDead        // drops all packets, and has lost its connections when it returns
 )
 
-// mockEndpoint is an origin server. It begins in stateCrashed.
+// mockEndpoint is an origin server for HTTP/1.1 and h2c. It begins in stateCrashed.
 type mockEndpoint struct {
 	mu       sync.Mutex
 	address  string // port 0 is replaced at the first start
@@ -117,7 +118,9 @@ func (e *mockEndpoint) listen() error {
 	}
 	e.address = listener.Addr().String()
 	e.listener = listener.(*net.TCPListener)
-	e.server = &http.Server{Handler: e, ConnState: e.trackConn}
+	e.server = &http.Server{Handler: e, ConnState: e.trackConn, Protocols: new(http.Protocols)}
+	e.server.Protocols.SetHTTP1(true)
+	e.server.Protocols.SetUnencryptedHTTP2(true)
 	go e.server.Serve(listener)
 	return nil
 }
@@ -159,8 +162,12 @@ func dropPackets(socket syscall.Conn) error {
 func (e *mockEndpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-store")
 	state, _ := e.current()
-	if state == stateFailing {
+	switch state {
+	case stateFailing:
 		w.WriteHeader(http.StatusInternalServerError)
+		return
+	case stateUnavailable:
+		w.WriteHeader(http.StatusServiceUnavailable)
 		return
 	}
 	if r.URL.Path != healthPath {

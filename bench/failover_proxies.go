@@ -64,7 +64,13 @@ func (c *failoverCell) eachEndpoint(format, standbyText string) string {
 func edgeFailoverConfig(cells []*failoverCell) string {
 	var origins, hosts strings.Builder
 	for _, c := range cells {
-		fmt.Fprintf(&origins, "  %s:\n    url: http://%s\n    header_timeout: 10s\n", c.name, c.endpoints[0].address)
+		fmt.Fprintf(&origins, "  %s:\n    url: http://%s\n", c.name, c.endpoints[0].address)
+		if c.isBasic() {
+			origins.WriteString("    header_timeout: 10s\n")
+		}
+		if c.variant.http2 {
+			origins.WriteString("    protocol: h2\n")
+		}
 		if len(c.endpoints) > 1 {
 			origins.WriteString("    endpoints:\n" + c.eachEndpoint("      - {address: %q%s}\n", ", priority: 1"))
 		}
@@ -86,13 +92,17 @@ origins:
 %s`, &origins, &hosts)
 }
 
-// nginxFailoverConfig keeps nginx's own max_fails=1 and fail_timeout=10s. It has no active health checks.
+// nginxFailoverConfig keeps nginx's own max_fails=1 and fail_timeout=10s. It has no active health checks,
+// and no HTTP/2 to origins.
 func nginxFailoverConfig(cells []*failoverCell) string {
 	var hosts strings.Builder
 	for _, c := range cells {
 		servers := c.eachEndpoint("server %s%s; ", " backup")
 		fmt.Fprintf(&hosts, "\tupstream %s { %skeepalive 32; }\n", c.name, servers)
 		fmt.Fprintf(&hosts, "\tserver { listen 127.0.0.1:{port}; server_name %s; ", c.host())
+		if c.isBasic() {
+			hosts.WriteString("proxy_read_timeout 10s; ")
+		}
 		fmt.Fprintf(&hosts, "location / { proxy_pass http://%s; } }\n", c.name)
 	}
 	return fmt.Sprintf(`daemon off;
@@ -113,7 +123,6 @@ http {
 	proxy_http_version 1.1;
 	proxy_set_header Connection "";
 	proxy_connect_timeout 5s;
-	proxy_read_timeout 10s;
 	proxy_next_upstream error timeout http_502 http_503 http_504;
 	server { listen 127.0.0.1:{port} default_server; location / { proxy_pass http://{origin}; } }
 %s}
@@ -132,6 +141,12 @@ func haproxyFailoverConfig(cells []*failoverCell) string {
 `, c.name)
 		if c.setup.checked {
 			fmt.Fprintf(&backends, "\toption httpchk GET %s\n", healthPath)
+		}
+		if !c.isBasic() {
+			backends.WriteString("\ttimeout server 60s\n")
+		}
+		if c.variant.http2 {
+			backends.WriteString("\tdefault-server proto h2\n")
 		}
 		backends.WriteString(c.eachEndpoint("\tserver %[1]s %[1]s check%[2]s\n", " backup"))
 	}

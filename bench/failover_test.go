@@ -120,6 +120,7 @@ func TestEndpointFailsAndReturns(t *testing.T) {
 	}
 	refused := func(err error) bool { return errors.Is(err, syscall.ECONNREFUSED) }
 	got500 := func(err error) bool { return err != nil && strings.Contains(err.Error(), "500 Internal") }
+	got503 := func(err error) bool { return err != nil && strings.Contains(err.Error(), "503 Service") }
 	timedOut := func(err error) bool {
 		var netErr net.Error
 		return errors.As(err, &netErr) && netErr.Timeout()
@@ -133,6 +134,7 @@ func TestEndpointFailsAndReturns(t *testing.T) {
 		{stateStopped, time.Minute, "a refusal", refused},
 		{stateCrashed, time.Minute, "a refusal", refused},
 		{stateFailing, time.Minute, "500", got500},
+		{stateUnavailable, time.Minute, "503", got503},
 		{stateHanging, 20 * time.Millisecond, "a timeout", timedOut},
 		{stateDead, 20 * time.Millisecond, "a timeout", timedOut},
 	} {
@@ -147,24 +149,38 @@ func TestEndpointFailsAndReturns(t *testing.T) {
 
 func TestFailoverTotalsAreSumsOfMedians(t *testing.T) {
 	rounds := []failoverRound{
-		{{{100, 0}, {21, 9}}, {{200, 3}, {42, 0}}},
-		{{{102, 0}, {90, 7}}, {{204, 4}, {40, 0}}},
-		{{{300, 1}, {20, 8}}, {{205, 5}, {43, 0}}},
+		{{{100, 0}, {21, 9}, {5, 6}}, {{200, 3}, {42, 0}, {10, 2}}},
+		{{{102, 0}, {90, 7}, {5, 6}}, {{204, 4}, {40, 0}, {10, 2}}},
+		{{{300, 1}, {20, 8}, {5, 6}}, {{205, 5}, {43, 0}, {10, 2}}},
 	}
+	cases := failoverCases()
 	r := &result{
 		Topic:   "failover",
 		Columns: []string{"", "edge", "nginx", "ratio to nginx"},
-		Rows:    failoverRows(failoverCases()[:2], rounds),
+		Rows:    failoverRows([]failoverCase{cases[0], cases[1], cases[26]}, rounds),
 	}
 	text := page([]*result{r})
 	for _, want := range []string{
 		"| failed requests while origins fail | 123 | nginx 246 | 0.50 |\n",
 		"| **slow requests while origins fail** | 8 | nginx 4 | **2.00** |\n",
-		"| all failed requests | 123 | 246 | 0.50 |\n| all slow requests | 8 | 4 | 2.00 |\n" +
+		"| two endpoints, impatient: hang | 5 / 6 | 10 / 2 |  |\n",
+		"| failed requests, basic cells | 123 | 246 | 0.50 |\n| slow requests, basic cells | 8 | 4 | 2.00 |\n" +
+			"| failed requests, further cells | 5 | 10 | 0.50 |\n| slow requests, further cells | 6 | 2 | 3.00 |\n" +
 			"| one endpoint: restart | 102 / 0 | 204 / 4 |  |\n| one endpoint: hang | 21 / 8 | 42 / 0 |  |\n",
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("want\n%sin\n%s", want, text)
 		}
 	}
+}
+
+func TestImpatientClientsGiveUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cell := &failoverCell{transport: fakeProxy{shortPatience + 1, 200, endpointBody}}
+		cell.variant.impatient = true
+		cell.countRequest(t.Context(), 0, true)
+		if want := (requestCounts{failed: 1, slow: 1}); cell.counts != want {
+			t.Errorf("got %v, want %v", cell.counts, want)
+		}
+	})
 }
