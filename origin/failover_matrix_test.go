@@ -32,6 +32,8 @@ const (
 	requestsPerSecond = 20
 	requestsPerPlay   = 60 * requestsPerSecond
 	slowAfter         = 2 * time.Second
+	longPatience      = 25 * time.Second
+	shortPatience     = 3 * time.Second
 
 	// The pool's jitter has no seed. So a limit is a little above the worst of measuredPlays, and a cell fails
 	// only if it exceeds its limits in each of playsMax.
@@ -47,6 +49,8 @@ type setup struct {
 	health    bool
 	fallback  bool // another origin answers each failed GET
 	onlyPosts bool
+	oneURL    bool // all requests are POSTs for it
+	impatient bool // header_timeout has its default instead of 10 s, and clients have shortPatience
 }
 
 var setups = []setup{
@@ -61,6 +65,11 @@ var setups = []setup{
 	{name: "standby+health", standby: true, health: true},
 	{name: "standby+fallback", standby: true, fallback: true},
 	{name: "standby+fallback+health", standby: true, fallback: true, health: true},
+	{name: "two+impatient", impatient: true},
+	{name: "standby+impatient", standby: true, impatient: true},
+	{name: "two-one-url", oneURL: true},
+	{name: "standby-one-url", standby: true, oneURL: true},
+	{name: "standby-one-url+impatient", standby: true, oneURL: true, impatient: true},
 }
 
 // event is a minute in the life of the servers.
@@ -82,6 +91,8 @@ var events = []event{
 		"26:a:crash 29:a:up 33:a:crash 36:a:up 40:a:crash 43:a:up"},
 	{name: "reboot", steps: "5:a:dark 25:a:up 28:b:dark 48:b:up", needsTwo: true},
 	{name: "500", steps: "5:a:500 40:a:up", needsTwo: true},
+	{name: "503", steps: "5:a:503 40:a:up", needsTwo: true},
+	{name: "both-503-b-returns", steps: "5:ab:503 15:b:up", needsTwo: true},
 	{name: "both-down-a-returns", steps: "5:ab:crash 25:a:up", needsTwo: true},
 	{name: "both-down-b-returns", steps: "5:ab:crash 25:b:up", needsTwo: true},
 	{name: "both-dark", steps: "5:ab:dark 40:ab:up", needsTwo: true},
@@ -204,7 +215,10 @@ func (c cell) play(t *testing.T) (result cost) {
 // build adds the servers to n, and returns the configuration of their origin.
 func (s setup) build(n *network) origin.Config {
 	const a, b = "192.0.2.1:80", "192.0.2.2:80"
-	cfg := origin.Config{URL: "http://" + a, HeaderTimeout: 10 * time.Second, Sockets: &listen.Sockets{Simulated: n}}
+	cfg := origin.Config{URL: "http://" + a, Sockets: &listen.Sockets{Simulated: n}}
+	if !s.impatient {
+		cfg.HeaderTimeout = 10 * time.Second
+	}
 	n.add("a", a)
 	cfg.Pool.Endpoints = []pool.Endpoint{{Address: a}}
 	if !s.lone {
@@ -218,6 +232,24 @@ func (s setup) build(n *network) origin.Config {
 		cfg.Pool.Health = pool.Health{Type: pool.HealthHTTP, Path: healthPath}
 	}
 	return cfg
+}
+
+// request returns the i-th request of the traffic.
+func (s setup) request(i int) (method, target string) {
+	switch {
+	case s.oneURL:
+		return http.MethodPost, "/graphql"
+	case s.onlyPosts || i%5 == 4:
+		return http.MethodPost, fmt.Sprint("/form/", i%3)
+	}
+	return http.MethodGet, fmt.Sprint("/page/", i%43)
+}
+
+func (s setup) patience() time.Duration {
+	if s.impatient {
+		return shortPatience
+	}
+	return longPatience
 }
 
 func (e event) applySteps(n *network, second int) {
@@ -236,14 +268,13 @@ func (c cell) sendTraffic(ctx context.Context, n *network, transport *origin.Tra
 		if i%requestsPerSecond == 0 {
 			c.event.applySteps(n, i/requestsPerSecond)
 		}
-		method, target := http.MethodGet, fmt.Sprint("/page/", i%43)
-		if c.setup.onlyPosts || i%5 == 4 {
-			method, target = http.MethodPost, fmt.Sprint("/form/", i%3)
-		}
+		method, target := c.setup.request(i)
 		hasFallback := c.setup.fallback && method == http.MethodGet
 		possible := hasFallback || n.canAnswer()
 		requests.Go(func() {
 			began := time.Now()
+			ctx, cancel := context.WithTimeout(ctx, c.setup.patience())
+			defer cancel()
 			status := visit(ctx, transport, method, target, hasFallback)
 			if status != http.StatusOK && possible {
 				failures.Add(1)
@@ -258,10 +289,8 @@ func (c cell) sendTraffic(ctx context.Context, n *network, transport *origin.Tra
 	return int(failures.Load()), int(delays.Load())
 }
 
-// visit returns the status that a visitor with 25 s of patience gets.
+// visit returns the status that a visitor gets.
 func visit(ctx context.Context, transport *origin.Transport, method, target string, hasFallback bool) int {
-	ctx, cancel := context.WithTimeout(ctx, 25*time.Second)
-	defer cancel()
 	r, _ := http.NewRequestWithContext(ctx, method, "http://site.example/", nil) // the arguments are valid
 	from := &message.Request{Route: new(route.Route)}
 	status := http.StatusBadGateway

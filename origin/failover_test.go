@@ -1,6 +1,7 @@
 package origin_test
 
 import (
+	"context"
 	"math/rand/v2"
 	"net/http"
 	"sync"
@@ -33,7 +34,9 @@ func failuresInBurst(t *testing.T, transport *origin.Transport, method string, c
 	var requests sync.WaitGroup
 	for range count {
 		requests.Go(func() {
-			if visit(t.Context(), transport, method, "/", false) != http.StatusOK {
+			ctx, cancel := context.WithTimeout(t.Context(), longPatience)
+			defer cancel()
+			if visit(ctx, transport, method, "/", false) != http.StatusOK {
 				failures.Add(1)
 			}
 		})
@@ -71,4 +74,38 @@ func TestSecondFailoverLosesNoRequest(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The budget alone would refuse most of their retries.
+func TestTimedOutRequestsReachAnIdleStandby(t *testing.T) {
+	c := cell{setup{standby: true}, event{steps: "5:a:hang"}}
+	const sentBeforeTheFirstTimeout = 10 * requestsPerSecond
+	if got := c.play(t).failed; got > sentBeforeTheFirstTimeout/3 {
+		t.Errorf("%d requests failed, want little more than the POSTs among %d", got, sentBeforeTheFirstTimeout)
+	}
+}
+
+func TestPrimaryLosesItsTraffic(t *testing.T) {
+	for name, tt := range map[string]struct {
+		setup      setup
+		state      serverState
+		secondsMax int // of failed requests, out of 55
+	}{
+		"clients give up first": {setup{standby: true, impatient: true}, hanging, 20},
+		"the API has one URL":   {setup{standby: true, oneURL: true}, "503", 3},
+	} {
+		got := cell{tt.setup, event{steps: "5:a:" + string(tt.state)}}.play(t).failed
+		if limit := tt.secondsMax * requestsPerSecond; got > limit {
+			t.Errorf("%s: %d requests failed, want at most %d", name, got, limit)
+		}
+	}
+}
+
+func TestStatus500NeverReachesTheStandby(t *testing.T) {
+	withStandby(t, func(t *testing.T, n *network, transport *origin.Transport) {
+		n.set("a", "500")
+		if got := failuresInBurst(t, transport, http.MethodGet, 3000); got != 3000 {
+			t.Errorf("%d of 3000 requests got the primary's 500, want all", got)
+		}
+	})
 }
