@@ -78,7 +78,8 @@ func (n *node) explainRequest(parsed view.ParsedQuery, client netip.Addr) (e vie
 		}
 	}
 	if lacksTTL {
-		e.Note = "to cache pages safely, set cache.key.only with cache.freshness, and bypass login cookies: " +
+		e.Note = "to cache pages safely, set cache.key.only with cache.freshness, and bypass login cookies; " +
+			"the origin's max-age=0, no-cache or past Expires also needs force, but may mean that the page is personal: " +
 			"see docs/guides/caching.md, and wordpress-remote.yaml and mediawiki.yaml in deploy/examples"
 	}
 	if want := r.Route.Credentials; want.Ask != nil {
