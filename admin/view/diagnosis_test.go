@@ -25,6 +25,43 @@ func TestDriftReportsTheMinority(t *testing.T) {
 	}
 }
 
+func TestHostHasOneLineOfErrors(t *testing.T) {
+	report := func(host string, errors int) Problem {
+		p := Problem{Level: Warning, What: "host NAME" + someErrors, Detail: fmt.Sprintf("%d of 18; see edge logs", errors)}
+		if errors >= 9 {
+			p.Level = Critical
+			p.What = "host NAME" + mostErrors
+		}
+		return p.About(host)
+	}
+	for _, test := range []struct {
+		nodes    [][]Problem
+		want     string
+		notified int
+	}{
+		{[][]Problem{{report("x", 6)}}, "host x: some responses are 5xx: 6 of 18; see edge logs () []\n", 1},
+		{[][]Problem{nil, {report("x", 6)}}, "host x: some responses are 5xx: 6 of 18; see edge logs (on b) [b]\n", 1},
+		{[][]Problem{nil, {report("x", 6)}, {report("x", 8)}},
+			"host x: some responses are 5xx: 6 of 18 on b; see edge logs (on b, c) [b c]\n", 1},
+		{[][]Problem{{report("x", 6)}, {report("x", 12)}},
+			"host x: most responses are 5xx: 12 of 18; see edge logs (on b; some also on a) [b]\n", 2},
+		{[][]Problem{{report("x", 6), report("y", 7)}, {report("x", 12)}, {report("x", 18)}},
+			"host x: most responses are 5xx: 12 of 18 on b; see edge logs (on b, c; some also on a) [b c]\n" +
+				"host y: some responses are 5xx: 7 of 18; see edge logs (on a) [a]\n", 3},
+	} {
+		var responses []response
+		for i, problems := range test.nodes {
+			responses = append(responses, response{Member: Member{Name: string(rune('a' + i))}, Problems: problems})
+		}
+		var got strings.Builder
+		for _, p := range problemsOf(responses) {
+			fmt.Fprintf(&got, "%s: %s (%s) %v\n", p.What, p.Detail, p.Where, p.Nodes)
+		}
+		checkEqual(t, "lines", got.String(), test.want)
+		checkEqual(t, "problems for notifications", len(distinctProblems(responses)), test.notified)
+	}
+}
+
 func TestServerErrorsAreReportedAsProblems(t *testing.T) {
 	var h history
 	var total HostCounters

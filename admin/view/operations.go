@@ -54,7 +54,7 @@ type Survey struct {
 // Survey returns the cluster's problems.
 func (v *View) Survey(ctx context.Context) Survey {
 	responses := v.queryNodes(ctx, v.cfg.Members(), &query{Problems: true})
-	s := Survey{Problems: problemsOf(responses)}
+	s := Survey{Problems: distinctProblems(responses)}
 	for _, a := range responses {
 		if a.Missing != "" && a.Missing != "left" {
 			s.Unheard = append(s.Unheard, a.Name)

@@ -60,7 +60,14 @@ func (v *View) Problems(ctx context.Context) []Problem {
 	return problemsOf(v.queryNodes(ctx, v.cfg.Members(), &query{Problems: true}))
 }
 
+// problemsOf returns the problems as operators see them.
 func problemsOf(responses []response) []Problem {
+	return foldHostErrors(distinctProblems(responses))
+}
+
+// distinctProblems returns one problem for each title. Notifications follow these, so that one never seems to end
+// because another hides it.
+func distinctProblems(responses []response) []Problem {
 	var all []Problem
 	for _, a := range responses {
 		for _, p := range a.Problems {
@@ -73,6 +80,7 @@ func problemsOf(responses []response) []Problem {
 	all = MergeProblems(append(all, driftProblems(responses)...))
 	for i := range all {
 		all[i].adviseIfOriginIsDownOnOneNode()
+		all[i].attributeErrorCount()
 		switch p := &all[i]; {
 		case len(p.Nodes) > 3 || len(p.Nodes) == len(responses):
 			p.Where = fmt.Sprintf("on %d of %d nodes", len(p.Nodes), len(responses))
