@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -155,24 +156,36 @@ type nodeChangeArgs struct {
 }
 
 func (c *nodeChangeArgs) run(action string, stdout io.Writer) error {
-	if err := c.changeNode(action, c.Target); err != nil {
+	body, err := json.Marshal(admin.NodeChange{Action: action, Target: c.Target})
+	if err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(stdout, "%s is marked %s on all nodes\n", c.Target, action)
+	var list admin.NodeList
+	request := nodeRequest{method: http.MethodPost, path: "/v1/nodes", body: body, timeout: requestTimeout}
+	if err := c.callWith(request, &list); err != nil {
+		return fmt.Errorf("nodes %s: %w", action, err)
+	}
+	_, err = fmt.Fprint(stdout, nodeChangeResult(action, c.Target, list.Nodes))
 	return err
 }
 
-func (f nodeFlags) changeNode(action, target string) error {
-	body, err := json.Marshal(admin.NodeChange{Action: action, Target: target})
-	if err != nil {
-		return err
+// nodeChangeResult says what a change did. nodes is the list after it.
+func nodeChangeResult(action, target string, nodes []admin.Node) string {
+	result := fmt.Sprintf("%s is marked %s on all nodes\n", target, action)
+	if action != "in" {
+		return result
 	}
-	resp, err := f.send(nodeRequest{method: http.MethodPost, path: "/v1/nodes", body: body, timeout: requestTimeout})
-	if err == nil && resp.status != http.StatusOK {
-		err = resp.asError()
+	if i := slices.IndexFunc(nodes, func(n admin.Node) bool { return n.Name == target }); i >= 0 {
+		isRunning := nodes[i].Status == "alive" || nodes[i].Status == "suspect"
+		if nodes[i].Gone && !isRunning {
+			return target + " is not running, so it stays gone: start it, and repeat this command\n"
+		}
+		return result
 	}
-	if err != nil {
-		return fmt.Errorf("nodes %s: %w", action, err)
+	for _, n := range nodes {
+		if n.Site == target && n.Gone {
+			result += fmt.Sprintf("%s stays gone: while it is running, use edge nodes in %[1]s\n", n.Name)
+		}
 	}
-	return nil
+	return result
 }
