@@ -29,6 +29,7 @@ type Endpoint struct {
 	Discovered bool       `json:"discovered"`
 	Health     string     `json:"health"`
 	ProbeError string     `json:"probe_error,omitempty"`
+	Error      string     `json:"error,omitempty"` // why it is down
 	Since      time.Time  `json:"since"`
 	Breaker    string     `json:"breaker"`
 	OpenUntil  *time.Time `json:"open_until,omitempty"`

@@ -74,8 +74,9 @@ func TestOriginOnAUnixSocket(t *testing.T) {
 	}
 	eventually(t, "edge status names the socket and the cause", func() bool {
 		status, _, _ := run(t, n.program, "status", "--data", n.dataDir)
-		return strings.Contains(status, "unix:"+path+" is down") && strings.Contains(status, "no such file or directory")
+		return strings.Contains(status, "unix:"+path+" is down: it does not exist; 1 of 2 endpoints left (for ")
 	})
+	wantAll(t, edge(t, "origins", "--data", n.dataDir), ` -\n +down: .*no such file or directory\n`)
 	serveOnSocket(t, path, app)
 	eventually(t, "requests return to the socket", usesSocket)
 

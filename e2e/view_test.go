@@ -229,7 +229,7 @@ func TestCommandsSeeAllNodes(t *testing.T) {
 	for range 3 {
 		v.get(t, 1, "/dead")
 	}
-	v.awaitOutput(t, `^CRITICAL  origin dead is down: .*connection refused; if other nodes reach it, run edge nodes out b \(on `, "status")
+	v.awaitOutput(t, `^CRITICAL  origin dead is down: \S+ refuses connections; if other nodes reach it, run edge nodes out b \(on b, for \d`, "status")
 	v.awaitOutput(t, `^(\S+ b 502 error .*/dead  \(connection refused\).*\n)+$`, "logs", "--outcome", "error")
 	v.awaitOutput(t, `ms  127\.0\.0\.1 +GET \S+/dead`, "logs", "--client", "127.0.0.0/8")
 	v.awaitOutput(t, `^$`, "logs", "--client", "192.0.2.99")

@@ -133,8 +133,8 @@ func (t *tracker) see(seen view.Problem, now time.Time, period time.Duration) {
 	if seen.Detail != "" {
 		p.detail = ": " + inert(seen.Detail)
 	}
-	if seen.Where != "" {
-		p.detail += " (" + inert(seen.Where) + ")"
+	if note := whereAndWhen(seen); note != "" {
+		p.detail += " (" + note + ")"
 	}
 	if p.Nodes == nil {
 		p.Nodes = []string{t.node}
@@ -152,6 +152,18 @@ func (t *tracker) see(seen view.Problem, now time.Time, period time.Duration) {
 		}
 		p.age = max(p.age, age)
 	}
+}
+
+// whereAndWhen gives a time instead of a duration, because a message may be read much later.
+func whereAndWhen(p view.Problem) string {
+	var notes []string
+	if p.Where != "" {
+		notes = append(notes, inert(p.Where))
+	}
+	if !p.Since.IsZero() {
+		notes = append(notes, "since "+p.Since.UTC().Format("2006-01-02 15:04 MST"))
+	}
+	return strings.Join(notes, ", ")
 }
 
 // update takes a survey, and returns the changes that are due, worst first. One fault often causes several

@@ -270,32 +270,13 @@ function drawMap(o) {
 
 // ---- Now
 
-// What an endpoint does, by a pattern of its error. The first match counts.
-const endpointFaults = [
-  [/connection[ _]refused/, "refuses connections"],
-  [/dns_error|dns_timeout|no DNS answer|: lookup /, "cannot be found in DNS"],
-  [/unroutable|no route to host|network is unreachable/, "cannot be reached"],
-  [/tls_certificate_error|x509:/, "has a certificate that is not accepted"],
-  [/tls_alert_received|tls_protocol_error|: tls: /, "fails the TLS handshake"],
-  [/_timeout|i\/o timeout|no response within/, "does not respond in time"],
-  [/connection_terminated|connection reset|EOF$/, "closes connections without a response"],
-  [/: status (\d+)$/, "responds with $1"],
-];
-
-// plainDetail is a problem's detail without the terminal's advice, and with an endpoint's error in a few words.
-// The Origins screen has the whole error. An unknown error stays as it is.
-function plainDetail({ what, detail: withAdvice = "" }) {
-  const detail = withAdvice.replace(/; if other nodes reach it, run edge nodes out \S+$/, "");
-  const [, address, error, left] = detail.match(/^(?:(\S+): )?((?:the last \d+ requests failed|health check fails|circuit breaker is \S+): .*?)(; \d+ of \d+ endpoints left)?$/s) ?? [];
-  const [pattern, words] = (what.endsWith(" is down") && error && endpointFaults.find(([pattern]) => pattern.test(error))) || [];
-  if (!pattern) return detail.replace("; see edge logs --status 5xx", "");
-  return `${address ?? "it"} ${words.replace("$1", error.match(pattern)[1])}${left ?? ""}`;
-}
+const terminalAdvice = /; (see edge logs --status 5xx|if other nodes reach it, run edge nodes out \S+)$/;
 
 // problemSentence links to the screen that tells more. A phone shows the detail only on that screen.
 function problemSentence(p) {
   const host = may("requests") && p.what.match(/^host (.+): \w+ responses are 5xx$/)?.[1];
-  const [screen, params] = host ? ["requests", { host, status: "5xx" }] : [p.area, {}], detail = plainDetail(p);
+  const [screen, params] = host ? ["requests", { host, status: "5xx" }] : [p.area, {}];
+  const detail = p.detail?.replace(terminalAdvice, "");
   return make("p", {}, link(screen, params, capital(p.what)), span(screen === current ? "more" : "more wide",
     detail && ": " + detail, p.where && ` (${p.where})`, host && [". ", link(screen, params, "Show the requests")]));
 }

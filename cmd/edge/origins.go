@@ -6,10 +6,12 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"strings"
 	"text/tabwriter"
 	"time"
 
 	"edgecdn/admin"
+	"edgecdn/admin/view"
 )
 
 // originsCmd shows the state of a node's origins.
@@ -62,7 +64,8 @@ func printOrigins(stdout io.Writer, origins []admin.Origin, now time.Time) {
 // printEndpoints prints a table of endpoints. countHeading labels the column that counts how often each
 // was chosen.
 func printEndpoints(stdout io.Writer, endpoints []admin.Endpoint, countHeading string, now time.Time) {
-	w := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
+	var table strings.Builder
+	w := tabwriter.NewWriter(&table, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "  endpoint\tpriority\tweight\tshare\thealth\tbreaker\tactive\t"+countHeading+"\tfailures\tlatency")
 	for _, e := range endpoints {
 		breaker := e.Breaker
@@ -70,11 +73,23 @@ func printEndpoints(stdout io.Writer, endpoints []admin.Endpoint, countHeading s
 			breaker += fmt.Sprintf(" (half-open in %v)", max(0, e.OpenUntil.Sub(now)).Round(100*time.Millisecond))
 		}
 		health := e.Health
-		if e.ProbeError != "" {
-			health += " (" + e.ProbeError + ")"
+		latency := fmt.Sprintf("%.1fms", e.LatencyMS)
+		if e.Error != "" {
+			latency = "-" // it would be the load balancer's penalty
+		} else if e.ProbeError != "" {
+			health += " (" + view.Printable(e.ProbeError) + ")"
 		}
-		fmt.Fprintf(w, "  %s\t%d\t%d\t%.0f%%\t%s\t%s\t%d\t%d\t%d\t%.1fms\n",
-			e.Address, e.Priority, e.Weight, 100*e.Share, health, breaker, e.Active, e.Requests, e.Failures, e.LatencyMS)
+		fmt.Fprintf(w, "  %s\t%d\t%d\t%.0f%%\t%s\t%s\t%d\t%d\t%d\t%s\n",
+			e.Address, e.Priority, e.Weight, 100*e.Share, health, breaker, e.Active, e.Requests, e.Failures, latency)
 	}
-	_ = w.Flush() // errors on standard output are ignored throughout
+	_ = w.Flush() // a Builder never fails
+	// The errors are added afterwards, because a line without tabs would end the columns.
+	rows := strings.Split(table.String(), "\n")
+	fmt.Fprintln(stdout, rows[0])
+	for i, e := range endpoints {
+		fmt.Fprintln(stdout, rows[i+1])
+		if e.Error != "" {
+			fmt.Fprintln(stdout, "    down:", view.Printable(e.Error))
+		}
+	}
 }

@@ -29,3 +29,19 @@ func TestOriginsAreShown(t *testing.T) {
 		}
 	}
 }
+
+func TestDeadEndpointShowsItsErrorAndNoLatency(t *testing.T) {
+	var out bytes.Buffer
+	printEndpoints(&out, []admin.Endpoint{
+		{Address: "a:80", Health: "unprobed", Breaker: "half-open", LatencyMS: 1000, Error: "connect: connection refused"},
+		{Address: "standby.example:80", Health: "unprobed", Breaker: "closed", LatencyMS: 2},
+	}, "requests", time.Now())
+	const want = `  endpoint            priority  weight  share  health    breaker    active  requests  failures  latency
+  a:80                0         0       0%     unprobed  half-open  0       0         0         -
+    down: connect: connection refused
+  standby.example:80  0         0       0%     unprobed  closed     0       0         0         2.0ms
+`
+	if out.String() != want {
+		t.Errorf("got:\n%swant:\n%s", &out, want)
+	}
+}

@@ -51,6 +51,8 @@ type EndpointState struct {
 	FailedAt   time.Time     // of that request
 	Latency    time.Duration // peak EWMA at the last request; a failure counts as at least 1s
 	Share      float64       // fraction of its weight in effect: below 1 in slow start, 0 while down or open
+
+	FailingSince time.Time // start of the failures in InRow; zero if there are none
 }
 
 // State is a snapshot of a pool.
@@ -95,6 +97,7 @@ func (p *Pool) State() State {
 			Up: e.healthy, Probed: e.probed, ProbeError: e.probeErr, ProbedAt: e.probedAt, FailedAt: e.failedAt, Since: e.healthChangedAt,
 			Breaker: e.breaker.state.String(), Active: e.inflight, Requests: e.picks, Failures: e.failures, InRow: e.failureStreak.length, LastError: errorText(e.lastErr),
 			Latency: e.latency.value, Share: p.effectiveWeight(now, e) / max(float64(*e.spec.Weight), 1),
+			FailingSince: e.failureStreak.began,
 		}
 		if e.breaker.state == breakerOpen {
 			state.OpenUntil = e.breaker.openUntil

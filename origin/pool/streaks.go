@@ -43,9 +43,15 @@ func (s *silence) hasIgnoredFor(now time.Time, span time.Duration) bool {
 	return !s.ignoredSince.IsZero() && now.Sub(s.ignoredSince) >= span
 }
 
+// outageGapMax is the longest pause between two failures of one outage. After a longer one, the endpoint may have
+// worked in between.
+const outageGapMax = 10 * time.Minute
+
 // failureStreak is an endpoint's failures since its last success, whether or not its breaker counts them.
 type failureStreak struct {
 	length      int
+	began       time.Time // of the current outage
+	lastFailure time.Time
 	lastSuccess time.Time
 	servedURL   uint64 // URL of the last success
 	firstURL    uint64 // URL of the first failure
@@ -62,6 +68,10 @@ func (s *failureStreak) recordFailure(now time.Time, span time.Duration, url uin
 	if s.length == 0 {
 		s.firstURL = url
 	}
+	if s.length == 0 || now.Sub(s.lastFailure) > outageGapMax {
+		s.began = now
+	}
+	s.lastFailure = now
 	s.length++
 	if url != s.firstURL || url == s.servedURL || now.Sub(s.lastSuccess) >= span {
 		s.endpointWide = true
