@@ -42,6 +42,16 @@ func commandTables(root *kong.Node) string {
 	return b.String()
 }
 
+// requirement describes a required flag, which another of its xor group may replace.
+func requirement(command *kong.Node, flag *kong.Flag) string {
+	for _, other := range command.Flags {
+		if other != flag && len(flag.Xor) > 0 && slices.Equal(other.Xor, flag.Xor) {
+			return " Give either this or `--" + other.Name + "`."
+		}
+	}
+	return " Required."
+}
+
 // flagTable describes a command's arguments and flags. The introduction covers those of nodeFlags.
 func flagTable(command *kong.Node) string {
 	var rows strings.Builder
@@ -49,7 +59,7 @@ func flagTable(command *kong.Node) string {
 	row := func(name string, v *kong.Value) {
 		help := escape.Replace(v.Help)
 		if v.Flag != nil && v.Required {
-			help += " Required."
+			help += requirement(command, v.Flag)
 		}
 		if v.Default != "" && !strings.Contains(help, "Default:") {
 			help += " Default: `" + v.Default + "`."

@@ -16,7 +16,7 @@ type signCmd struct {
 	URL        *url.URL      `arg:"" help:"The public URL, with its scheme."`
 	SecretFile string        `required:"" placeholder:"FILE" help:"The file in access.signed.secret_file. Its first secret is used."`
 	For        time.Duration `xor:"expiry" required:"" placeholder:"DURATION" help:"How long the link is valid, such as 4h."`
-	Expires    int64         `xor:"expiry" required:"" placeholder:"SECONDS" help:"The expiry as a Unix time, instead of --for."`
+	Expires    int64         `xor:"expiry" required:"" placeholder:"SECONDS" help:"The expiry as a Unix time."`
 	Folder     *url.URL      `placeholder:"PATH" help:"Create a token for all files below this folder, for signature: path."`
 	Prefix     string        `placeholder:"PATH" help:"The value of access.signed.prefix. Default: /t."`
 }
