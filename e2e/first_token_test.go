@@ -37,6 +37,10 @@ admin:
 		return refusal == ""
 	})
 
+	if _, warning = command("token", "new", "ci", "--scope", "purge"); warning != "" {
+		t.Errorf("with entries in admin.tokens: got %q, want no warning", warning)
+	}
+
 	// Without a local node, the warning has a command instead.
 	_, warning, _ = run(t, filepath.Join(binDir, "edge"), "token", "new", "prometheus", "--scope", "read", "--data", t.TempDir())
 	_, suggested, _ := strings.Cut(warning, "\n  edge ")

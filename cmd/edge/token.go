@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -48,7 +49,7 @@ type tokenNewCmd struct {
 func (c *tokenNewCmd) Help() string {
 	return `Prints a random 256-bit token and an entry for edge.yaml with its hash and scopes. The entry is not secret; add it on every node. The token is shown only once. Nodes accept it after their automatic reload.
 
-The first entry in admin.tokens disables the token that the node generated, so the command also shows how to keep access.
+The first entry in admin.tokens disables the token that the node generated, so the command shows how to keep access, unless the local node already has entries.
 
 Examples:
 
@@ -62,8 +63,25 @@ func (c *tokenNewCmd) Run() error {
 	if err := c.run(os.Stdout, time.Now()); err != nil {
 		return err
 	}
-	fmt.Fprint(os.Stderr, c.lockoutWarning())
+	if !c.nodeHasConfiguredTokens() {
+		fmt.Fprint(os.Stderr, c.lockoutWarning())
+	}
 	return nil
+}
+
+// localNodeTimeout limits the wait for a node that the command does not need.
+const localNodeTimeout = 2 * time.Second
+
+// nodeHasConfiguredTokens reports whether the local node confirms that admin.tokens is not empty.
+func (c *tokenNewCmd) nodeHasConfiguredTokens() bool {
+	local := nodeFlags{Data: c.Data}
+	if os.Getenv("EDGE_ADMIN") == "" { // otherwise these belong to another node
+		local.Token = os.Getenv("EDGE_TOKEN")
+		local.CACert = os.Getenv("EDGE_CACERT")
+	}
+	var list admin.TokenList
+	err := local.callWith(nodeRequest{method: http.MethodGet, path: "/v1/tokens", timeout: localNodeTimeout}, &list)
+	return err == nil && slices.ContainsFunc(list.Tokens, func(t admin.TokenStatus) bool { return t.Source == "config" })
 }
 
 // lockoutWarning explains how to keep access when admin.tokens replaces the generated token.
