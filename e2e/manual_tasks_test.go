@@ -23,7 +23,7 @@ func (m *manual) testTasks(t *testing.T) {
 	c := m.bootCopiedCluster(t)
 	first := c.nodes[0]
 	seeds := "--shape cluster --seed 192.0.2.1 --seed 192.0.2.2 --seed 192.0.2.3 --dir"
-	first.runBlock(t, "pull-zone.md", "edge init", "/", "https:", "http:", "--dir", seeds)
+	first.runBlock(t, "pull-zone.md", "--folder /media", "/", "https:", "http:", "--dir", seeds)
 	c.edit(t, "drain_delay: 25s", "drain_delay: 0s")
 	c.edit(t, "10GiB", "256MiB")
 	first.runBlock(t, "pull-zone.md", "rsync", "/")
@@ -119,13 +119,24 @@ func (c *copiedCluster) awaitAll(t *testing.T, command, pattern string) {
 }
 
 func (c *copiedCluster) testAnotherSite(t *testing.T) {
-	block := strings.ReplaceAll(yamlFromGuide(t, "pull-zone.md", "shop:"), "https:", "http:")
-	origins, host, _ := strings.Cut(block, "hosts:\n")
-	c.edit(t, "\norigins:\n", "\n"+origins)
+	first := c.nodes[0]
+	command := strings.ReplaceAll(first.take(t, "pull-zone.md", "--folder /static"), "https:", "http:")
+	printed, err := first.machine.command("/", command).CombinedOutput()
+	_, entries, found := strings.Cut(string(printed), "\norigins:\n")
+	if err == nil || !found {
+		t.Fatalf("got %v, want a refusal with the new entries:\n%s", err, printed)
+	}
+	origin, host, _ := strings.Cut(entries, "hosts:\n")
+	kept := c.text(t)
+	c.edit(t, "\norigins:\n", "\norigins:\n"+origin)
 	c.nodes[0].writeFile(t, ">>"+installedFile, host)
 	c.run(t)
 	c.awaitAll(t, "curl -s http://cdn.example.org/static/app.css", "^file of shop.example.org$")
 	c.awaitAll(t, "curl -s http://cdn.example.com/assets/app.css", "^file of www.example.com$")
+
+	first.writeFile(t, installedFile, kept) // removes the site
+	c.run(t)
+	c.awaitAll(t, "curl -so /dev/null -w '%{http_code}' http://cdn.example.org/static/app.css", "^4..$")
 }
 
 // The customer's name shows the TTL, and the purges name only the first one.

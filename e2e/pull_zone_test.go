@@ -100,7 +100,7 @@ func startPullZone(t *testing.T) *pullZone {
 	awaitPort(t, port)
 
 	z.dataDir = filepath.Join(dir, "data")
-	z.shell(t, z.manual.take(t, "pull-zone.md", "edge init"), "--data", z.dataDir)
+	z.shell(t, z.manual.take(t, "pull-zone.md", "--folder /media"), "--data", z.dataDir)
 	text := strings.NewReplacer(
 		`":80"`, `"{http}"`, `":8080"`, `"{http}"`, `":443"`, `"{https}"`, `":8443"`, `"{https}"`,
 		"127.0.0.1:8081", "{admin}", "10GiB", "256MiB",

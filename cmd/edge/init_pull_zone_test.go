@@ -5,7 +5,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -53,26 +52,6 @@ func TestInitWritesThePullZoneExample(t *testing.T) {
 		if diff := cmp.Diff(want, got); diff != "" {
 			t.Errorf("%s (-example +written):\n%s", line, diff)
 		}
-	}
-}
-
-// The guide's second zone must not fall behind the first.
-func TestGuideAddsThePullZoneThatInitWrites(t *testing.T) {
-	guide, err := os.ReadFile("../../docs/guides/pull-zone.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, got, _ := strings.Cut(string(guide), "```yaml\norigins:")
-	got, _, _ = strings.Cut(got, "```")
-	c := parseInit(t, "edge init --pull-zone https://shop.example.org --host cdn.example.org --folder /static")
-	files, _, err := c.generateFiles()
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, want, _ := strings.Cut(files[0].text, "\norigins:")
-	want = regexp.MustCompile(`\s+# .*`).ReplaceAllString(strings.ReplaceAll(want, "web", "shop"), "")
-	if diff := cmp.Diff(strings.Replace(want, "\n\n", "\n", 1), got); diff != "" {
-		t.Errorf("(-written +guide):\n%s", diff)
 	}
 }
 
