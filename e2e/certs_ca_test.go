@@ -40,6 +40,7 @@ type testCA struct {
 	directoryURL, root, managementURL string
 	client                            *http.Client
 	openConns                         atomic.Int64 // open at the proxy
+	acceptedConns                     atomic.Int64
 	challengeType                     atomic.Value // if set, the only type that the CA offers
 	middleware                        atomic.Pointer[caMiddleware]
 }
@@ -118,6 +119,9 @@ func startPebble(t *testing.T, resolver, httpAddr, httpsAddr string, lifetime ti
 	proxy.EnableHTTP2, proxy.Config.ErrorLog = true, quiet
 	proxy.Config.ConnState = func(_ net.Conn, state http.ConnState) {
 		ca.openConns.Add(map[http.ConnState]int64{http.StateNew: 1, http.StateClosed: -1}[state])
+		if state == http.StateNew {
+			ca.acceptedConns.Add(1)
+		}
 	}
 	proxy.StartTLS()
 	t.Cleanup(proxy.Close)

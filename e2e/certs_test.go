@@ -45,6 +45,7 @@ func TestCertsOneOrderForSixNodes(t *testing.T) {
 		f.wantEqual("orders", f.ca.orderCount(), i+1)
 	}
 	f.wantEqual("accounts", f.ca.accountCount(), 1)
+	f.wantEqual("connections to the CA", int(f.ca.acceptedConns.Load()), f.ca.orderCount())
 	wantAll(t, edge(t, "certs", "--data", f.nodes[3].dataDir), customerName, "acme", "n1,n2,n3,n4,n5,n6")
 	eventually(t, "no connection to the CA stays open", func() bool { return f.ca.openConns.Load() == 0 })
 

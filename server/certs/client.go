@@ -50,16 +50,18 @@ func (c acmeClient) waitForTurn(ctx context.Context) error {
 	}
 }
 
-// caSession is the client for one operation with the CA.
+// caSession is the client for one operation with the CA. Its requests share a connection, so it must be closed.
 type caSession struct {
 	*acme.Client
 	transport     http.RoundTripper
+	close         func()
 	retryAfter    time.Time // the Retry-After of a 429 or 503 response
 	caUnavailable bool      // the last response was a 429 or 5xx
 }
 
 func (c acmeClient) newSession(s *settings) *caSession {
-	ca := &caSession{transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{RootCAs: s.roots}, DisableKeepAlives: true}}
+	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{RootCAs: s.roots}}
+	ca := &caSession{transport: transport, close: transport.CloseIdleConnections}
 	ca.Client = &acme.Client{
 		Directory: s.CA, UserAgent: "edge", HTTPClient: &http.Client{Transport: ca, Timeout: caRequestTimeout},
 		Logger: slog.New(quieterHandler{c.log.With("from", "acmez").Handler()}),
@@ -121,6 +123,7 @@ func (c acmeClient) issue(ctx context.Context, o *order) (*record, error) {
 		return nil, errors.New("the name does not qualify for a public certificate: use a certificate file or a private CA")
 	}
 	ca := c.newSession(o.settings)
+	defer ca.close()
 	solvers, err := c.solversFor(ctx, o)
 	if err != nil {
 		return nil, err
@@ -252,11 +255,14 @@ func (ca *caSession) orderCertificate(ctx context.Context, o *order, solvers map
 }
 
 func (c acmeClient) renewalInfo(ctx context.Context, s *settings, r *record) (acme.RenewalInfo, error) {
-	return c.newSession(s).GetRenewalInfo(ctx, r.certificate.Leaf)
+	ca := c.newSession(s)
+	defer ca.close()
+	return ca.GetRenewalInfo(ctx, r.certificate.Leaf)
 }
 
 func (c acmeClient) revoke(ctx context.Context, s *settings, r *record) error {
 	ca := c.newSession(s)
+	defer ca.close()
 	err := ca.RevokeCertificate(ctx, acme.Account{}, r.certificate.Leaf, r.signer, acme.ReasonKeyCompromise)
 	if err == nil || problemType(err) == acme.ProblemTypeAlreadyRevoked {
 		return nil
@@ -266,6 +272,7 @@ func (c acmeClient) revoke(ctx context.Context, s *settings, r *record) error {
 
 func (c acmeClient) deactivate(ctx context.Context, s *settings, r *record) error {
 	ca := c.newSession(s)
+	defer ca.close()
 	account, err := ca.GetAccount(ctx, acme.Account{PrivateKey: r.signer})
 	if err == nil {
 		_, err = ca.UpdateAccount(ctx, acme.Account{PrivateKey: r.signer, Location: account.Location, Status: acme.StatusDeactivated})
