@@ -3,11 +3,11 @@ package admin
 // certificates_api.go serves the REST API for certificates. No response contains a private key.
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,7 +18,7 @@ import (
 // Certificates is implemented by *certs.Manager.
 type Certificates interface {
 	List(ctx context.Context) certs.List
-	Renew(ctx context.Context, name string, revoke bool) (certs.Status, error)
+	Renew(ctx context.Context, name string, revocation certs.Revocation) (certs.Status, error)
 	ReplaceAccount(ctx context.Context) error
 }
 
@@ -61,17 +61,31 @@ func listCertificates(w http.ResponseWriter, r *http.Request, all Certificates) 
 
 func (s *Server) renewCertificate(w http.ResponseWriter, r *http.Request, all Certificates) {
 	name, query := r.PathValue("name"), r.URL.Query()
-	revoke, err := strconv.ParseBool(cmp.Or(query.Get("revoke"), "false"))
-	if err != nil || query.Has("revoke") && query.Get("revoke") == "" || r.ContentLength != 0 {
+	revocation, ok := parseRevocation(query)
+	if !ok || r.ContentLength != 0 {
 		writeProblem(w, http.StatusBadRequest, "the request must have no body; to revoke the old certificate, add ?revoke=true")
 		return
 	}
 	action := fmt.Sprintf("renew certificate %.253s", name)
-	if revoke {
+	if revocation != certs.KeepOld {
 		action += " and revoke the old one"
 	}
-	renewed, err := all.Renew(r.Context(), name, revoke)
+	renewed, err := all.Renew(r.Context(), name, revocation)
 	s.finishCertificateChange(w, r, action, renewed, err)
+}
+
+func parseRevocation(query url.Values) (_ certs.Revocation, ok bool) {
+	revoke, revokeErr := strconv.ParseBool(query.Get("revoke"))
+	force, forceErr := strconv.ParseBool(query.Get("force"))
+	switch {
+	case query.Has("revoke") && revokeErr != nil, query.Has("force") && forceErr != nil:
+		return certs.KeepOld, false
+	case !revoke:
+		return certs.KeepOld, true
+	case force:
+		return certs.RevokeEvenIfRefused, true
+	}
+	return certs.RevokeReplaced, true
 }
 
 func (s *Server) replaceAccount(w http.ResponseWriter, r *http.Request, all Certificates) {

@@ -14,6 +14,7 @@ import (
 type certificatesFake struct {
 	err     error
 	revoked []string
+	last    certs.Revocation
 }
 
 func (*certificatesFake) List(context.Context) certs.List {
@@ -23,8 +24,9 @@ func (*certificatesFake) List(context.Context) certs.List {
 	}}
 }
 
-func (f *certificatesFake) Renew(_ context.Context, name string, revoke bool) (certs.Status, error) {
-	if revoke {
+func (f *certificatesFake) Renew(_ context.Context, name string, revocation certs.Revocation) (certs.Status, error) {
+	f.last = revocation
+	if revocation != certs.KeepOld {
 		f.revoked = append(f.revoked, name)
 	}
 	return certs.Status{Name: name, Source: certs.SourceACME}, f.err
@@ -71,5 +73,16 @@ func TestCertificatesAPI(t *testing.T) {
 	want("POST", account, 403, "config")
 	if !slices.Equal(fake.revoked, []string{"a.test"}) {
 		t.Errorf("revoked %v", fake.revoked)
+	}
+
+	token = addToken(t, s, Token{Name: "writer", Scopes: []string{"config"}})
+	want("POST", renew+"?revoke=true&force", 400, "revoke=true")
+	for query, revocation := range map[string]certs.Revocation{
+		"?force=true": certs.KeepOld, "?revoke=true": certs.RevokeReplaced, "?revoke=true&force=true": certs.RevokeEvenIfRefused,
+	} {
+		want("POST", renew+query, 200, "a.test")
+		if fake.last != revocation {
+			t.Errorf("%s: revocation %d, want %d", query, fake.last, revocation)
+		}
 	}
 }

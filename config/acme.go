@@ -6,7 +6,23 @@ import (
 	"strings"
 
 	"edgecdn/dnsgeo"
+	"edgecdn/request/route"
 )
+
+// validateAsk checks that a server approves the names on demand. Files would approve every name or none.
+func (c *Config) validateAsk(report func(path, problem string)) {
+	ask := c.Server.TLS.ACME.Ask
+	if ask == nil || ask.Origin == "" {
+		return
+	}
+	const path = "server.tls.acme.ask.origin"
+	o := c.Origins[ask.Origin]
+	if problem := c.originChecker()(ask.Origin); problem != "" {
+		report(path, problem)
+	} else if ask.Origin == route.Published || o.Directory != "" || o.S3 != nil {
+		report(path, fmt.Sprintf("%q serves files, which cannot approve names: use the application's server", ask.Origin))
+	}
+}
 
 // validateACME checks that DNS-01 can work. In a cluster, other nodes may have the zones.
 func (c *Config) validateACME(report func(path, problem string)) {
@@ -28,16 +44,17 @@ func (c *Config) validateACME(report func(path, problem string)) {
 			report(fmt.Sprintf("server.tls.acme.names[%d]", i), fmt.Sprintf("%q %s", name, noDNS))
 		}
 	}
-	if acme.Hosts && acme.Challenge != "" {
+	if (acme.Hosts || acme.Ask != nil) && acme.Challenge != "" {
 		report("server.tls.acme.challenge", noDNS)
 	}
 }
 
-// warnUnorderedNames warns of the names under hosts that acme.names lacks. With certificate files, it is silent,
-// because they may cover such names.
+// warnUnorderedNames warns of the names under hosts that acme.names lacks. With certificate files or ask, it is
+// silent, because they may cover such names.
 func (c *Config) warnUnorderedNames(d *decoder) {
 	tls := &c.Server.TLS
-	if len(c.Server.HTTPS) == 0 || !tls.ACME.Enabled() || tls.ACME.Hosts || len(tls.Certificates) > 0 {
+	mayCoverOthers := tls.ACME.Hosts || tls.ACME.Ask != nil || len(tls.Certificates) > 0
+	if len(c.Server.HTTPS) == 0 || !tls.ACME.Enabled() || mayCoverOthers {
 		return
 	}
 	omitted := tls.ACME.Omits(c.Server.HostNames)

@@ -16,6 +16,7 @@ func TestWarningOfNamesWithoutACertificate(t *testing.T) {
 		{"acme: {names: [a.test], ca: 'https://ca.internal/'}", "a.test, status.internal", `lacks "status.internal"`},
 		{"acme: {names: [a.test], hosts: true}", "a.test, b.test", ""},
 		{"acme: {names: [a.test]}, certificates: [{cert: b.pem, key: b.key}]", "a.test, b.test", ""},
+		{"acme: {ask: {origin: web, path: /check}}", "a.test", ""},
 		{"", "a.test", ""},
 	} {
 		text := fmt.Sprintf(`server: {https: [":443"], tls: {%s}}
@@ -32,6 +33,37 @@ hosts: [{names: [%s], origin: web}]
 		warns := strings.Contains(got, "acme.names")
 		if warns != (c.want != "") || !strings.Contains(got, c.want) {
 			t.Errorf("%s for %s: got %s, want %q", c.tls, c.names, got, c.want)
+		}
+	}
+}
+
+func TestAskIsChecked(t *testing.T) {
+	const https = `https: [":443"], `
+	for _, c := range []struct{ listeners, acme, want string }{
+		{https, "ask: {origin: app, path: '/check?key=a%20b'}", ""},
+		{https, "ask: {origin: app, path: /check}, email: a@example.com", ""},
+		{https, "ask: {path: /check}", "ask.origin: is missing"},
+		{https, "ask: {origin: app}", "ask.path: is missing"},
+		{https, "ask: {origin: apq, path: /check}", `did you mean "app"`},
+		{https, "ask: {origin: folder, path: /check}", "serves files"},
+		{https, "ask: {origin: bucket, path: /check}", "serves files"},
+		{https, "ask: {origin: published, path: /check}", "serves files"},
+		{https, "ask: {origin: app, path: 'http://app/check'}", "not a valid path"},
+		{https, "ask: {origin: app, path: '/a b'}", "not a valid path"},
+		{https, "ask: {origin: app, path: '/check#top'}", "not a valid path"},
+		{https, "ask: {origin: app, path: /check}, challenge: dns", "needs DNS-01"},
+		{`http: [":80"], `, "ask: {origin: app, path: /check}", "ask: requires a TLS listener"},
+	} {
+		text := fmt.Sprintf(`server: {%stls: {acme: {%s}}}
+origins:
+  app: {url: "http://10.0.0.5"}
+  folder: {directory: /srv}
+  bucket: {url: "https://b.example.com", s3: {region: r, key: AKIAEXAMPLE, secret_file: /etc/edge/s3}}
+hosts: [{names: ["*"], origin: app}]
+`, c.listeners, c.acme)
+		_, err := Parse("edge.yaml", []byte(text), environment(""))
+		if (err == nil) != (c.want == "") || !strings.Contains(fmt.Sprint(err), c.want) {
+			t.Errorf("%s: got %v, want %q", c.acme, err, c.want)
 		}
 	}
 }

@@ -46,6 +46,7 @@ var blockGuides = map[string]string{
 	"server.tls":               "tls.md",
 	"server.tls.certificates":  "tls.md#certificates",
 	"server.tls.acme":          "tls.md#acme",
+	"server.tls.acme.ask":      "customer-domains.md",
 	"server.tls.acme.eab":      "tls.md#external-account-binding",
 	"server.limits":            "production.md#sizing",
 	"server.access_log":        "operating.md#logs",

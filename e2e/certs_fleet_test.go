@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"cmp"
 	"crypto/tls"
 	"encoding/json"
 	"fmt"
@@ -26,6 +27,8 @@ type certFleet struct {
 	http, https, dns, cluster, resolver string
 	hosts                               []string
 	origin, hostSettings                string // YAML settings of the origin and the host
+	unknownNames                        string // server.tls.unknown; refuse by default
+	moreYAML                            string // further sections
 }
 
 type certNode struct {
@@ -68,7 +71,7 @@ data: "{data}"
 server:
   http: ["{http}"]
   https: ["{https}"]
-  tls: {unknown: refuse, acme: {ca: %q, ca_root: %q, %s}, %s}
+  tls: {unknown: %[14]s, acme: {ca: %[2]q, ca_root: %q, %s}, %s}
 admin: {listen: "{admin}"}
 cluster: {listen: %q, advertise: %q, seeds: [%q], public: [%s], site: %[1]s, place: {lat: 50, lon: 8}, preset: local, share_timeout: 5s, secrets: [the secret of all nodes]}
 origins: {o: {%[10]s}}
@@ -78,7 +81,8 @@ dns:
   response_limits: {off: true}
   leave: {cold: false}
   zones: [{name: cdn.example, name_servers: [ns1.example.net], dynamic: [{name: first, sites: [n1]}, {name: all, answers: 8, answer_sites: 8}]}]
-`, n.name, f.ca.directoryURL, f.ca.root, n.acmeYAML, n.tlsYAML, n.addressWithPortOf(f.cluster), n.advertise, f.nodes[0].advertise, n.ip, f.origin, must(json.Marshal(f.hosts)), f.hostSettings, n.addressWithPortOf(f.dns))))
+%[15]s
+`, n.name, f.ca.directoryURL, f.ca.root, n.acmeYAML, n.tlsYAML, n.addressWithPortOf(f.cluster), n.advertise, f.nodes[0].advertise, n.ip, f.origin, must(json.Marshal(f.hosts)), f.hostSettings, n.addressWithPortOf(f.dns), cmp.Or(f.unknownNames, "refuse"), f.moreYAML)))
 	if err := os.Rename(n.args[2]+".new", n.args[2]); err != nil {
 		f.t.Fatal(err)
 	}

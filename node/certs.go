@@ -3,26 +3,57 @@ package node
 // certs.go connects the ACME certificate manager to the server, DNS, the cluster and the admin API.
 
 import (
+	"context"
+	"io"
+	"net/http"
 	"time"
 
 	"edgecdn/admin"
 	"edgecdn/admin/view"
 	"edgecdn/config"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
 	"edgecdn/server/certs"
 )
+
+// askBodyBytesMax is the longest body that originStatus reads, so that its connection can be reused.
+const askBodyBytesMax = 4 << 10
 
 // newCerts creates the certificate manager. The server does not exist yet.
 func (n *node) newCerts(cfg *config.Config) {
 	self := certs.Node{
 		Name: cfg.Node, Data: cfg.Data, DNS: &n.txtRecords, ReadyChanged: n.announcePhase,
-		Listeners: func() (http, https []string) { return n.server.Addresses() },
-		HasFile:   func(name string) bool { return n.server.HasCertificateFile(name) },
-		Files:     func() []certs.Status { return n.server.CertificateFiles() },
+		Listeners:  func() (http, https []string) { return n.server.Addresses() },
+		HasFile:    func(name string) bool { return n.server.HasCertificateFile(name) },
+		Files:      func() []certs.Status { return n.server.CertificateFiles() },
+		HasWebsite: func(name string) bool { return n.routeTable.Load().HasHost(name) && !n.streams.HandlesHost(name) },
+		Get:        n.originStatus,
 	}
 	if n.cluster != nil {
 		self.Cluster = n.cluster
 	}
 	n.certs = certs.New(self, n.log)
+}
+
+// originStatus requests a target with the origin's own Host header, and returns the status of the response.
+func (n *node) originStatus(ctx context.Context, origin, target string) (int, error) {
+	request := &http.Request{Method: http.MethodGet, Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1}
+	response, _, err := n.origin.Forward(message.OriginRequest{
+		Request: request.WithContext(ctx),
+		From:    &message.Request{Method: http.MethodGet, Target: target, Route: &route.Route{Origin: origin}},
+		Origin:  origin,
+		Target:  target,
+		Fields:  []message.Field{{"user-agent", "edge"}},
+		SkipTry: true, // the try list could turn a 404 into 200
+	})
+	if err != nil {
+		return 0, err
+	}
+	defer response.Body.Close()
+	if response.ContentLength >= 0 && response.ContentLength <= askBodyBytesMax { // another body may never end
+		_, _ = io.Copy(io.Discard, response.Body) // a failure only costs the connection
+	}
+	return response.StatusCode, nil
 }
 
 func certsConfig(cfg *config.Config) certs.Config {
@@ -39,6 +70,13 @@ func (n *node) certificatesForAdmin() admin.Certificates {
 		return nil
 	}
 	return n.certs
+}
+
+func demandProblems(fault error) []view.Problem {
+	if fault == nil {
+		return nil
+	}
+	return []view.Problem{nodeProblem(view.Warning, "certificates on demand are failing", fault.Error(), time.Time{})}
 }
 
 func acmeProblems(failing []certs.Status, unrevoked int, writeErr error) (all []view.Problem) {

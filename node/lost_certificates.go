@@ -5,6 +5,7 @@ package node
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -25,7 +26,7 @@ func (m *coverageMonitor) problems(names []string, isCovered func(name string) b
 	defer m.mu.Unlock()
 	next := make(map[string]bool, len(m.everCovered))
 	for _, name := range names {
-		name = strings.TrimSuffix(strings.ToLower(name), ".")
+		name = normalHostName(name)
 		covered := isCovered(name)
 		next[name] = covered || m.everCovered[name]
 		if next[name] && !covered {
@@ -38,8 +39,13 @@ func (m *coverageMonitor) problems(names []string, isCovered func(name string) b
 	return all
 }
 
+func normalHostName(name string) string { return strings.TrimSuffix(strings.ToLower(name), ".") }
+
 func (n *node) lostCertificateProblems() []view.Problem {
-	return n.coverage.problems(n.reloader.Current().Server.HostNames, func(name string) bool {
+	names := slices.DeleteFunc(slices.Clone(n.reloader.Current().Server.HostNames), func(name string) bool {
+		return n.certs.ServesOnDemand(normalHostName(name)) // it ends when its customer leaves
+	})
+	return n.coverage.problems(names, func(name string) bool {
 		return n.server.HasCertificateFile(name) || len(n.certs.Certificates(name)) > 0
 	})
 }

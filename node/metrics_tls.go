@@ -7,6 +7,15 @@ import (
 	"edgecdn/server"
 )
 
+func (emit emitter) demandFault(fault error) {
+	const help = "1 if the application of acme.ask does not answer or approves every name, or if renewals on demand keep failing."
+	failing := 0.0
+	if fault != nil {
+		failing = 1
+	}
+	emit.gauge("edge_tls_acme_on_demand_failing", help, failing)
+}
+
 func (emit emitter) certificates(all []server.CertificateStatus, missing int) {
 	emit.gauge("edge_tls_acme_missing_certificates", "ACME names without a valid certificate.", float64(missing))
 	for _, c := range all {

@@ -82,6 +82,8 @@ func TestACMEProblems(t *testing.T) {
 		"degraded | ACME certificates cannot be saved | permission denied",
 		"warning | cannot renew the certificate for b.example | CAA; next attempt 2026-03-01 12:00 UTC",
 		"warning | revocations are pending | 1 certificate; a restart of the node would drop them")
+	wantProblems(t, demandProblems(nil))
+	wantProblems(t, demandProblems(fs.ErrPermission), "warning | certificates on demand are failing | permission denied")
 	many := make([]certs.Status, 500)
 	for i := range many {
 		many[i].Name = strconv.Itoa(i)

@@ -3,8 +3,10 @@ package server
 // acme.go serves the certificates and challenges of package certs on the listeners.
 
 import (
+	"context"
 	"crypto/tls"
 	"strings"
+	"time"
 
 	"edgecdn/internal/authority"
 	"edgecdn/server/certs"
@@ -13,6 +15,25 @@ import (
 
 // acmeProtocol is the ALPN name of TLS-ALPN-01.
 const acmeProtocol = "acme-tls/1"
+
+// handshakeReserve is the time that a handshake keeps for itself when it waits for a certificate.
+const handshakeReserve = time.Second
+
+// demandCertificate tries to get the certificate that a client asks for, and reports whether one may still follow.
+// QUIC does not wait, and browsers then use TCP.
+func (s *Server) demandCertificate(hello *tls.ClientHelloInfo) (pending bool) {
+	c, isTCP := hello.Conn.(*conn)
+	if !isTCP {
+		return true
+	}
+	ctx, cancel := context.WithDeadline(hello.Context(), c.handshakeDeadline.Add(-handshakeReserve))
+	defer cancel()
+	c.stopWaiting.Store(&cancel)
+	if c.connections.Stopping() {
+		return true // Abort may have come first
+	}
+	return s.acme.Demand(ctx, serverName(hello.ServerName), s.gate.NetworkOf(addrOf(c)))
+}
 
 // httpChallenge implements gate.Hooks.Challenge.
 func (s *Server) httpChallenge(host, target string) (string, bool) {

@@ -121,6 +121,9 @@ func (c *Config) Validate(report func(path, problem string)) {
 	if c.TLS.ACME.Hosts && len(c.HTTPS) == 0 {
 		report("tls.acme.hosts", "requires a TLS listener: add an address under https")
 	}
+	if c.TLS.ACME.Ask != nil && len(c.HTTPS) == 0 {
+		report("tls.acme.ask", "requires a TLS listener: add an address under https")
+	}
 	c.TLS.validate(func(path, problem string) { report("tls."+path, problem) })
 	switch c.AccessLog.Format {
 	case "", "json", "combined", "off":

@@ -55,4 +55,8 @@ func (c *conn) serveStream() {
 }
 
 // StreamTLS returns a new configuration with the server's certificates and ticket keys.
-func (s *Server) StreamTLS() *tls.Config { return s.liveConfig.Load().tlsConfigs[""].tcp.Clone() }
+func (s *Server) StreamTLS() *tls.Config {
+	config := s.liveConfig.Load().tlsConfigs[""].tcp.Clone()
+	config.GetCertificate = s.streamCertificate
+	return config
+}

@@ -125,7 +125,8 @@ func (c *certsRenewCmd) Run() (err error) {
 	var failed []string
 	for _, name := range c.Names {
 		var renewed certs.Status
-		if err := c.post(fmt.Sprintf("/v1/certificates/%s/renew?revoke=%t", url.PathEscape(name), c.Revoke), &renewed); err != nil {
+		path := fmt.Sprintf("/v1/certificates/%s/renew?revoke=%t&force=%t", url.PathEscape(name), c.Revoke, !c.All)
+		if err := c.post(path, &renewed); err != nil {
 			fmt.Fprintf(os.Stderr, "%s: %v\n", name, err)
 			failed = append(failed, name)
 			continue

@@ -25,6 +25,7 @@ server:
     share: false
     acme:
       hosts: true
+      ask: {origin: web, path: /tls-check}
       delegate: cdn.example.com
       resolvers: ["192.0.2.53:53"]
       names: [shop.example.com, "*.cdn.example.com"]

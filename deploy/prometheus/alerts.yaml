@@ -126,6 +126,15 @@ groups:
           summary: >-
             {{ with printf "edge:node:info{instance=%q}" $labels.instance | query }}{{ first . | label "node" }}{{ else }}{{ $labels.instance }}{{ end }}
             has no certificate for {{ $value }} of its names: see its log
+      - alert: EdgeCertificatesOnDemand
+        expr: edge_tls_acme_on_demand_failing > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            certificates on demand are failing on
+            {{ with printf "edge:node:info{instance=%q}" $labels.instance | query }}{{ first . | label "node" }}{{ else }}{{ $labels.instance }}{{ end }}:
+            see edge status
       - alert: EdgeConnectionsRefused
         expr: rate(edge_connections_refused_total[5m]) > 10
         for: 5m

@@ -94,6 +94,8 @@ tests:
       - {series: 'edge_tls_certificate_expiry_timestamp_seconds{instance="a",name="six.example.com",key="ecdsa"}', values: "500000x100"}
       - {series: 'edge_tls_certificate_lifetime_seconds{instance="a",name="six.example.com",key="ecdsa"}', values: "518400x100"}
       - {series: 'edge_tls_acme_missing_certificates{instance="a"}', values: "2x100"}
+      - {series: 'edge_tls_acme_on_demand_failing{instance="a"}', values: "1x100"}
+      - {series: 'edge_tls_acme_on_demand_failing{instance="b"}', values: "0x100"}
       - {series: 'edge_connections_refused_total{instance="a",limit="connections"}', values: "0+1200x20"}
     alert_rule_test:
       - alertname: EdgeConfigRefused
@@ -139,6 +141,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations: {summary: "a has no certificate for 2 of its names: see its log"}
+      - alertname: EdgeCertificatesOnDemand
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations: {summary: "certificates on demand are failing on a: see edge status"}
       - alertname: EdgeConnectionsRefused
         eval_time: 15m
         exp_alerts:

@@ -104,6 +104,9 @@ func loadHost(h Host, index int, previews bool, files pageCache) (*host, error) 
 // Hosts returns the first name of each host, by HostIndex.
 func (t *Table) Hosts() []string { return t.names }
 
+// HasHost reports whether a host matches a lower-case name.
+func (t *Table) HasHost(name string) bool { return t.host(name) != nil }
+
 // ClientCA returns the client_ca of the host that matches a lower-case name, or "" if there is none.
 func (t *Table) ClientCA(name string) string {
 	if h := t.host(name); h != nil {

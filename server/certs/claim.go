@@ -23,7 +23,7 @@ var (
 type trigger int
 
 const (
-	triggerScheduled trigger = iota
+	triggerScheduled trigger = iota // also a handshake
 	triggerOperator
 )
 
@@ -48,6 +48,9 @@ type claimResponse struct {
 func (m *Manager) beginClaim(k key, cancel context.CancelFunc) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if s := m.settings.Load(); m.jobs[k] == nil && s.isOnDemand(k.Name) && k.CA == s.caID {
+		m.jobs[k] = new(job)
+	}
 	switch {
 	case m.jobs[k] == nil:
 		return ErrUnknownName

@@ -26,6 +26,8 @@ const (
 	pollIntervalMax = 30 * time.Second
 	// A node starts at most ordersPerWindow orders in orderWindow, so that many names do not flood the CA.
 	ordersPerWindow, orderWindow = 10, 10 * time.Second
+	// firstOrdersPerWindow of them may be first orders on demand.
+	firstOrdersPerWindow = ordersPerWindow / 2
 )
 
 // acmeClient implements caClient.
@@ -33,14 +35,24 @@ type acmeClient struct {
 	node         Node
 	log          *slog.Logger
 	recentOrders chan struct{} // an element for each order of the last orderWindow
+	// recentFirstOrders is the same for first orders on demand, including those that wait for recentOrders.
+	recentFirstOrders chan struct{}
 }
 
 func newACMEClient(node Node, log *slog.Logger) acmeClient {
-	return acmeClient{node, log, make(chan struct{}, ordersPerWindow)}
+	return acmeClient{node, log, make(chan struct{}, ordersPerWindow), make(chan struct{}, firstOrdersPerWindow)}
 }
 
 // waitForTurn waits until another order may start.
-func (c acmeClient) waitForTurn(ctx context.Context) error {
+func (c acmeClient) waitForTurn(ctx context.Context, o *order) error {
+	if o.isFirstOnDemand {
+		select {
+		case c.recentFirstOrders <- struct{}{}:
+			defer time.AfterFunc(orderWindow, func() { <-c.recentFirstOrders }) // counted from the start of the order
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
 	select {
 	case c.recentOrders <- struct{}{}:
 		time.AfterFunc(orderWindow, func() { <-c.recentOrders })
@@ -132,7 +144,7 @@ func (c acmeClient) issue(ctx context.Context, o *order) (*record, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := c.waitForTurn(ctx); err != nil {
+	if err := c.waitForTurn(ctx, o); err != nil {
 		return nil, err
 	}
 	// An order that names the certificate it replaces is exempt from some rate limits, but only

@@ -50,7 +50,7 @@ func TestOrdersArePaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, began := newACMEClient(Node{}, nil), time.Now()
 		for i := range 25 {
-			err := c.waitForTurn(t.Context())
+			err := c.waitForTurn(t.Context(), new(order))
 			if got, want := time.Since(began), time.Duration(i/10)*10*time.Second; err != nil || got != want {
 				t.Fatalf("order %d began after %v with error %v, want %v", i, got, err, want)
 			}

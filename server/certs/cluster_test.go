@@ -42,7 +42,7 @@ func TestConcurrentClaimsHaveOneWinner(t *testing.T) {
 			before := w.commonSerial(testHost, nodes...)
 			var calls sync.WaitGroup
 			for _, n := range nodes {
-				calls.Go(func() { n.Renew(t.Context(), testHost, false) })
+				calls.Go(func() { n.Renew(t.Context(), testHost, KeepOld) })
 			}
 			calls.Wait()
 			equal(t, "orders", len(w.loggedAttempts()), round+2)
@@ -184,7 +184,7 @@ func TestRevocationWaitsForTheReplacement(t *testing.T) {
 		advance(30 * time.Second)
 		stolen := w.commonSerial(testHost, nodes...)
 		w.setOrderError(refuseAll)
-		_, err := nodes[0].Renew(t.Context(), testHost, true)
+		_, err := nodes[0].Renew(t.Context(), testHost, RevokeReplaced)
 		equal(t, "failed", err != nil, true)
 		advance(time.Minute)
 		equal(t, "pending", nodes[0].PendingRevocations(), 1)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/netip"
 	"net/url"
+	"regexp"
 	"strings"
 
 	"edgecdn/internal/authority"
@@ -20,6 +21,9 @@ type ACME struct {
 	// Also obtains certificates for the names under `hosts`, except `*`, IP addresses, names without a
 	// dot, and names covered by a certificate file or ACME wildcard.
 	Hosts bool `yaml:"hosts"`
+	// Obtains a certificate for any other name when a client first asks for it, if this endpoint approves
+	// the name.
+	Ask *Ask `yaml:"ask"`
 	// Set to `dns` to validate all names with DNS-01, so that they need not resolve to a node. Default:
 	// DNS-01 only for wildcards and delegated names.
 	Challenge string `yaml:"challenge"`
@@ -38,6 +42,28 @@ type ACME struct {
 	CARoot string `yaml:"ca_root"`
 	// External account binding, for CAs that require it, such as ZeroSSL and Google Trust Services.
 	EAB *EAB `yaml:"eab"`
+}
+
+// Ask is the endpoint of the application that approves names.
+type Ask struct {
+	// Name of the origin to ask. It must be a server.
+	Origin string `yaml:"origin"`
+	// Path of the GET request, to whose query edge adds `domain=NAME`. 2xx approves the name, and 4xx other
+	// than 429 refuses it.
+	Path string `yaml:"path"`
+}
+
+var askPathPattern = regexp.MustCompile(`^/([\w.~!$&'()*+,;=:@/?-]|%[[:xdigit:]]{2})*$`)
+
+func (a *Ask) validate(report func(path, problem string)) {
+	if a.Origin == "" {
+		report("ask.origin", "is missing: name the origin that approves names")
+	}
+	if a.Path == "" {
+		report("ask.path", "is missing: write the path that approves names, such as /tls-check")
+	} else if !askPathPattern.MatchString(a.Path) {
+		report("ask.path", fmt.Sprintf("%q is not a valid path: use a form such as /tls-check", a.Path))
+	}
 }
 
 // EAB is the key that binds a new ACME account to a customer of the CA (RFC 8555 7.3.4).
@@ -64,7 +90,7 @@ const (
 )
 
 // Enabled reports whether the node uses ACME.
-func (a *ACME) Enabled() bool { return a.Hosts || len(a.Names) > 0 }
+func (a *ACME) Enabled() bool { return a.Hosts || len(a.Names) > 0 || a.Ask != nil }
 
 // RequiresDNS reports whether a name can be validated only with DNS-01.
 func (a *ACME) RequiresDNS(name string) bool { return a.Challenge == challengeDNS || isWildcard(name) }
@@ -123,6 +149,9 @@ func (a *ACME) Validate(report func(path, problem string)) {
 		if _, err := netip.ParseAddrPort(resolver); err != nil {
 			report(fmt.Sprintf("resolvers[%d]", i), fmt.Sprintf("%q is not an IP address with a port, such as 192.0.2.53:53", resolver))
 		}
+	}
+	if a.Ask != nil {
+		a.Ask.validate(report)
 	}
 	if a.EAB != nil {
 		a.EAB.validate(report)

@@ -24,7 +24,8 @@ const (
 // failure is the last failed attempt for a name. It is immutable once it is in a job.
 type failure struct {
 	key
-	// Replaces is the record that the attempt would have replaced. Method is settings.orderMethodHash.
+	// Replaces is the record that the attempt would have replaced. Method is settings.orderMethodHash, or
+	// settings.askHash if the application did not approve: that delays no node which needs no approval.
 	Replaces revision  `json:"replaces"`
 	Method   string    `json:"method"`
 	Attempts int       `json:"attempts"`
@@ -44,6 +45,9 @@ func (e unavailableError) Unwrap() error { return e.error }
 
 func newFailure(o *order, previous *failure, served *record, err error) *failure {
 	f := &failure{key: o.recordKey(o.name), Replaces: revisionOf(o.currentCert), Method: o.orderMethodHash, Attempts: previous.attempts() + 1, Message: err.Error()}
+	if errors.Is(err, errRefused) || errors.Is(err, errNoAnswer) {
+		f.Method = o.askHash
+	}
 	if limited, ok := errors.AsType[unavailableError](err); ok {
 		f.RetryAfter = limited.retryAt
 	}
@@ -71,7 +75,11 @@ func backoffLimit(served *record) time.Duration {
 // isRelevant reports whether f is still relevant. It is not once there is a newer certificate, or once
 // the method has changed and RetryAfter has passed.
 func (f *failure) isRelevant(s *settings, current *record) bool {
-	return f != nil && !revisionOf(current).after(f.Replaces) && (f.Method == s.orderMethodHash || time.Now().Before(f.RetryAfter))
+	if f == nil || revisionOf(current).after(f.Replaces) {
+		return false
+	}
+	sameMethod := f.Method == s.orderMethodHash || (s.isOnDemand(f.Name) && f.Method == s.askHash)
+	return sameMethod || time.Now().Before(f.RetryAfter)
 }
 
 // movedBy returns a copy whose times are later by d.
@@ -97,12 +105,22 @@ func (m *Manager) recordFailure(f *failure) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s, j, current := m.settings.Load(), m.jobs[f.key], m.store.get(f.key)
-	if j == nil || !f.isRelevant(s, current) {
+	if !f.isRelevant(s, current) {
+		return
+	}
+	if j == nil && f.CA == s.caID && s.mayOrderOnDemand(f.Name) && len(m.jobs) < jobsMax {
+		j = new(job)
+		m.jobs[f.key] = j
+	}
+	if j == nil {
 		return
 	}
 	if old := j.lastFailure(s, current); old == nil || f.Next.After(old.Next) {
 		now := time.Now()
 		j.failure, j.startAt, j.retryAt = f, time.Time{}, now.Add(f.Next.Sub(now))
+		if s.isOnDemand(f.Name) {
+			m.noteFailureLocked(s, j, f)
+		}
 		m.wake()
 	}
 }

@@ -63,7 +63,8 @@ func configFor(names ...string) Config {
 func testNode(name, data string) Node {
 	return Node{
 		Name: name, Data: data, ReadyChanged: func() {}, Files: func() []Status { return nil },
-		HasFile: func(name string) bool { return name == "file.example.test" },
+		HasFile:    func(name string) bool { return name == "file.example.test" },
+		HasWebsite: func(name string) bool { return name != "nohost.example.test" },
 	}
 }
 
@@ -85,6 +86,8 @@ type testCluster struct {
 	// These are set before a node starts.
 	invalidName       string // a name that never passes validation
 	searchingForPeers bool
+	paced             bool // orders keep to the rate of the real client
+	app               testApplication
 
 	mu         sync.Mutex
 	members    []cluster.Member
@@ -92,6 +95,7 @@ type testCluster struct {
 	revoked    []string
 	ariPolls   int
 	orderError func(node string) error
+	nameError  func(name string) error
 	// mustReplace is the serial number of a certificate that the CA wants replaced. Without it, the CA has
 	// no renewal information.
 	mustReplace string
@@ -118,6 +122,7 @@ type simNode struct {
 	testCluster *testCluster
 	name        string
 	stop        func()
+	pace        acmeClient
 }
 
 // start runs a node. Without a name, it has no cluster.
@@ -127,7 +132,9 @@ func (w *testCluster) start(name string, cfg Config) *simNode {
 
 func (w *testCluster) startIn(data, name string, cfg Config) *simNode {
 	n := &simNode{testCluster: w, name: name, Network: w.network.Node(name)}
+	n.pace = newACMEClient(Node{}, nil)
 	node := testNode(name, data)
+	node.Get = w.app.get
 	if name != "" {
 		node.Cluster = n
 	}
@@ -194,9 +201,14 @@ func (n *simNode) Members() []cluster.Member {
 
 // issue takes 3 s. Its certificates last an hour, and NotBefore is rounded to the minute.
 func (n *simNode) issue(ctx context.Context, o *order) (*record, error) {
+	if n.testCluster.paced {
+		if err := n.pace.waitForTurn(ctx, o); err != nil {
+			return nil, err
+		}
+	}
 	n.testCluster.mu.Lock()
 	n.testCluster.attempts = append(n.testCluster.attempts, loggedAttempt{n.name, o.name, o.account.Sum, time.Now()})
-	refuse := n.testCluster.orderError
+	refuse, nameError := n.testCluster.orderError, n.testCluster.nameError
 	if n.testCluster.foreignDNSTarget != "" {
 		o.failedValidations, refuse = validationsPerOrder, refuseAll
 	}
@@ -206,6 +218,9 @@ func (n *simNode) issue(ctx context.Context, o *order) (*record, error) {
 	}
 	if o.name == n.testCluster.invalidName {
 		return nil, errors.New("validation failed")
+	}
+	if nameError != nil && nameError(o.name) != nil {
+		return nil, nameError(o.name)
 	}
 	if refuse != nil && refuse(n.name) != nil {
 		return nil, refuse(n.name)

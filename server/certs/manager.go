@@ -9,11 +9,14 @@
 //	challenge.go    holds the challenges of all nodes
 //	sync.go         copies the records that this node has missed
 //	serve.go        chooses the certificate for a name
+//	demand.go       orders for a name that is not configured, if application.go approves it
+//	customers.go    keeps such names
 //
 // A node without a cluster runs the same code with no peers.
 package certs
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"maps"
@@ -40,6 +43,10 @@ type Node struct {
 	Listeners func() (http, https []string)
 	// HasFile reports whether a certificate file covers a name.
 	HasFile func(name string) bool
+	// HasWebsite reports whether a host matches a name, and no stream takes its connections. It must not block.
+	HasWebsite func(name string) bool
+	// Get requests a target from an origin. It follows no redirect.
+	Get func(ctx context.Context, origin, target string) (status int, err error)
 	// Files describes the certificates that do not come from ACME.
 	Files func() []Status
 	// ReadyChanged is called when Ready has changed.
@@ -56,6 +63,10 @@ type Stats struct {
 	WriteFailures atomic.Uint64 `metric:"edge_tls_acme_write_failures_total" help:"Failed certificate writes (served from memory)."`
 
 	RenewalInfoFailures atomic.Uint64 `metric:"edge_tls_acme_renewal_info_failures_total" help:"Failed requests for renewal information."`
+
+	QuestionsRefused atomic.Uint64 `metric:"edge_tls_acme_questions_refused_total" help:"Handshakes whose name was not asked about: too many new names per second."`
+	WaitersRefused   atomic.Uint64 `metric:"edge_tls_acme_waiters_refused_total" help:"Handshakes that failed because too many were waiting for a certificate."`
+	NamesRefused     atomic.Uint64 `metric:"edge_tls_acme_names_refused_total" help:"Requests for a certificate on demand beyond the limit of names."`
 }
 
 // Manager holds a node's ACME certificates. It is safe for concurrent use.
@@ -71,6 +82,8 @@ type Manager struct {
 	client            *cluster.Client
 	server            *cluster.Server // nil without a cluster
 	startup           startup
+	demands           *demands
+	expiredSince      map[*record]time.Time // for names on demand; used only by deleteExpired
 
 	wakeScheduler   chan struct{} // wakes the scheduler
 	orderSlots      chan struct{}
@@ -82,6 +95,7 @@ type Manager struct {
 	claims             map[key]*claim
 	peers              map[string]*peerState
 	throttle           throttle
+	customers          customers
 	pendingRevocations map[*record]*settings // certificates to revoke once replaced, with their CA's settings
 }
 
@@ -92,6 +106,7 @@ func New(node Node, log *slog.Logger) *Manager {
 		wakeScheduler: make(chan struct{}, 1), orderSlots: make(chan struct{}, ordersMax), fetchSlot: make(chan struct{}, 1),
 		jobs: map[key]*job{}, claims: map[key]*claim{}, peers: map[string]*peerState{}, pendingRevocations: map[*record]*settings{},
 	}
+	m.demands = newDemands(m)
 	m.challenges.byID = map[challengeID]*activeChallenge{}
 	m.settings.Store(new(settings))
 	m.store = &store{dir: filepath.Join(node.Data, "certs"), log: log, stats: &m.stats, byName: map[string][]*record{}, unsaved: map[key]bool{}}
@@ -107,9 +122,11 @@ func (m *Manager) Load() {
 	m.store.load()
 	m.failedValidations.load()
 	m.store.importLegacy(filepath.Join(m.node.Data, "acme"))
-	if m.sharesKeys() && m.MissingCount() == 0 {
+	m.startup.loadedCertificates.Store(m.store.hasValidCertificate())
+	if m.sharesKeys() && m.hasAll() {
 		m.startup.hasAllCertificates.Store(true)
 	}
+	m.syncCustomers()
 }
 
 // Check returns the error that Apply would return.
@@ -127,12 +144,23 @@ func (m *Manager) Apply(cfg Config) error {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if old := m.settings.Swap(s); old.digest != s.digest || old.shareWithPeers != s.shareWithPeers {
+	old := m.settings.Load()
+	if s.askHash == old.askHash {
+		s.application = old.application
+	} else if s.Ask != nil {
+		s.application = newApplication(*s.Ask, m.node, m.log)
+	}
+	m.settings.Store(s)
+	if old.digest != s.digest || old.shareWithPeers != s.shareWithPeers {
 		for _, p := range m.peers {
 			p.nextSync = time.Time{}
 		}
 	}
-	maps.DeleteFunc(m.jobs, func(k key, _ *job) bool { return k.CA != s.caID || !s.hasName(k.Name) })
+	maps.DeleteFunc(m.jobs, func(k key, _ *job) bool {
+		staysOnDemand := old.isOnDemand(k.Name) && s.isOnDemand(k.Name)
+		return k.CA != s.caID || (!s.hasName(k.Name) && !staysOnDemand)
+	})
+	m.syncCustomersLocked(s)
 	for _, name := range s.allNames {
 		if m.jobs[s.recordKey(name)] == nil {
 			m.jobs[s.recordKey(name)] = new(job)
@@ -143,7 +171,7 @@ func (m *Manager) Apply(cfg Config) error {
 			c.cancel()
 		}
 	}
-	if !m.sharesKeys() || m.MissingCount() == 0 {
+	if !m.sharesKeys() || m.hasAll() {
 		m.startup.hasAllCertificates.Store(true)
 	}
 	m.wake()
@@ -158,10 +186,12 @@ func (m *Manager) Run(ctx context.Context) error {
 		running.Go(func() { m.watchPeers(ctx) })
 	}
 	running.Go(func() { m.runScheduler(ctx) })
+	running.Go(func() { m.demands.run(ctx) })
 	running.Go(func() { m.runARIPoller(ctx) })
 	running.Go(func() { m.retryRevocations(ctx) })
 	for sleepContext(ctx, sweepInterval) {
 		m.deleteExpired(ctx)
+		m.syncCustomers()
 	}
 	running.Wait()
 	m.client.Close()
@@ -169,14 +199,24 @@ func (m *Manager) Run(ctx context.Context) error {
 }
 
 // deleteExpired deletes expired certificates and retries failed writes. A name's last certificate is
-// kept until it is replaced, so that the status shows its expiry and a wrong clock cannot destroy it.
+// kept until it is replaced, so that the status shows its expiry and a wrong clock cannot destroy it. That of
+// a name on demand is kept for expiredRetention.
 func (m *Manager) deleteExpired(ctx context.Context) {
 	s, now := m.settings.Load(), time.Now()
+	retained := map[*record]time.Time{}
 	for _, r := range m.store.all() {
-		if !r.valid(now) && r != m.recordToServe(s, r.Name) {
+		if r.valid(now) || r == m.recordToServe(s, r.Name) {
+			continue
+		}
+		since := cmp.Or(m.expiredSince[r], now)
+		isLastOnDemand := s.isOnDemand(r.Name) && r == m.store.bestCertificate(r.Name, s.caID)
+		if isLastOnDemand && now.Sub(since) < expiredRetention {
+			retained[r] = since
+		} else {
 			m.store.remove(r)
 		}
 	}
+	m.expiredSince = retained
 	m.store.flush(ctx)
 	m.failedValidations.deleteExpired()
 }

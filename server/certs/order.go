@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"time"
@@ -34,6 +35,8 @@ type order struct {
 	name        string
 	account     *record
 	currentCert *record // nil unless this is a renewal
+	// isFirstOnDemand means that the name is on demand and has no certificate.
+	isFirstOnDemand bool
 	// announce sends an HTTP-01 or TLS-ALPN-01 challenge to all nodes and waits for their responses.
 	announceChallenge func(context.Context, challenge) error
 	// likelyCauses are possible causes, which are added to the CA's error.
@@ -75,6 +78,15 @@ func (m *Manager) attemptOrder(ctx context.Context, name string, cause trigger) 
 		return nil, err
 	}
 	o.currentCert = m.store.get(k)
+	if o.isOnDemand(name) {
+		o.isFirstOnDemand = m.recordOnDemand(o.settings, name) == nil
+		if err := m.approve(ctx, o); err != nil {
+			if !o.isFirstOnDemand && ctx.Err() == nil {
+				_ = m.failOrder(ctx, o, err) // err has the same text
+			}
+			return nil, err
+		}
+	}
 	if cause == triggerScheduled && !o.isUrgent() {
 		if err := m.failedValidations.get(k).checkDelay(func() string { return m.ca.dnsMismatch(ctx, o) }); err != nil {
 			return nil, m.failOrder(ctx, o, err)
@@ -82,13 +94,13 @@ func (m *Manager) attemptOrder(ctx context.Context, name string, cause trigger) 
 	}
 	r, err := m.obtain(ctx, o)
 	if err == nil {
-		_, err = m.store.put(r)
+		_, err = m.putRecord(r)
 	}
 	if err != nil && ctx.Err() != nil {
 		m.failedValidations.add(o, "the order was interrupted during its validation")
 		return nil, context.Cause(ctx)
 	}
-	m.recordOutcome(err)
+	m.recordOutcome(o, err)
 	if err != nil {
 		err = m.addLikelyCauses(ctx, o, err)
 		m.failedValidations.add(o, err.Error())
@@ -151,7 +163,12 @@ func (m *Manager) failOrder(ctx context.Context, o *order, err error) error {
 	}
 	m.stats.Failures.Add(1)
 	m.recordFailure(f)
-	m.log.Error("cannot obtain a certificate", "name", o.name, "renewal", o.currentCert != nil, "error", f.Message, "next_attempt", f.Next)
+	level := slog.LevelError
+	if o.isOnDemand(o.name) {
+		level = slog.LevelInfo // customers' mistakes are routine
+	}
+	m.log.Log(ctx, level, "cannot obtain a certificate",
+		"name", o.name, "renewal", o.currentCert != nil, "error", f.Message, "next_attempt", f.Next)
 	m.pushToPeers(ctx, update{Failure: f, Validations: validations})
 	return errors.New(f.Message)
 }

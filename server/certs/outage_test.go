@@ -95,7 +95,7 @@ func TestInterruptedRevocationIsFinished(t *testing.T) {
 		stolen := w.commonSerial(testHost, nodes...)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		nodes[0].Renew(ctx, testHost, true)
+		nodes[0].Renew(ctx, testHost, RevokeReplaced)
 		advance(3 * time.Minute)
 		equal(t, "replaced", w.commonSerial(testHost, nodes...) != stolen, true)
 		equal(t, "pending", nodes[0].PendingRevocations(), 0)

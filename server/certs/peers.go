@@ -165,7 +165,7 @@ func (m *Manager) receiveRecords(from string, records [][]byte) (keys []key) {
 		r, err := decodeValidRecord(data)
 		kept := false
 		if err == nil {
-			kept, err = m.store.put(r)
+			kept, err = m.putRecord(r)
 		}
 		if err != nil {
 			m.stats.Rejected.Add(1)

@@ -19,18 +19,37 @@ const (
 
 var errStillServed = errors.New("the old certificate is not revoked: it is served until there is a publicly trusted replacement")
 
+// Revocation says whether Renew revokes the old certificate, for key compromise.
+type Revocation int
+
+// The choices.
+const (
+	KeepOld Revocation = iota
+	// RevokeReplaced revokes it once it is replaced.
+	RevokeReplaced
+	// RevokeEvenIfRefused also revokes it without a replacement, if the application refuses the name.
+	RevokeEvenIfRefused
+)
+
 // Renew orders a certificate with a new key now, and returns when it has been sent to all live
-// nodes. With revoke, it then revokes the replaced certificate for key compromise. A step that
-// fails is retried in the background.
-func (m *Manager) Renew(ctx context.Context, name string, revoke bool) (Status, error) {
+// nodes. A step that fails is retried in the background, except a first order on demand, and the
+// revocation for a name that the application refuses.
+func (m *Manager) Renew(ctx context.Context, name string, revocation Revocation) (Status, error) {
 	s := m.settings.Load()
 	k := s.recordKey(canonicalName(name))
-	if !m.manages(s, k.Name) {
+	if !m.manages(s, k.Name) && !m.ServesOnDemand(k.Name) && !m.MayDemand(k.Name) {
 		return Status{}, ErrUnknownName
+	}
+	if s.isOnDemand(k.Name) {
+		s.application.forget(k.Name)
 	}
 	before := m.store.get(k)
 	replaced, err := m.orderNow(ctx, k.Name)
-	if revoke {
+	switch {
+	case revocation == KeepOld:
+	case errors.Is(err, errRefused):
+		err = m.revokeRefused(ctx, s, k, revocation, err)
+	default:
 		m.mu.Lock()
 		for _, r := range []*record{before, replaced} { // they differ if a peer sent a newer one during the claim
 			if r != nil {
@@ -49,6 +68,25 @@ func (m *Manager) Renew(ctx context.Context, name string, revoke bool) (Status, 
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.statusLocked(s, k.Name), err
+}
+
+// revokeRefused handles the certificate of a name that the application refuses, and adds the result to refusal.
+// By default it is kept, because a broken application must not end every certificate.
+func (m *Manager) revokeRefused(ctx context.Context, s *settings, k key, revocation Revocation, refusal error) error {
+	r := m.store.get(k)
+	if r == nil {
+		return refusal
+	}
+	if revocation != RevokeEvenIfRefused {
+		return fmt.Errorf("%w; its certificate is revoked only by edge certs renew --revoke %s", refusal, k.Name)
+	}
+	ctx, cancel := context.WithTimeout(ctx, revokeTimeout)
+	defer cancel()
+	if err := m.ca.revoke(ctx, s, r); err != nil {
+		return fmt.Errorf("%w; its certificate is not revoked: %s", refusal, printable(err.Error()))
+	}
+	m.log.Info("revoked a certificate", "name", r.Name, "serial", serial(r.certificate.Leaf))
+	return fmt.Errorf("%w; its certificate is now revoked, without a replacement", refusal)
 }
 
 // retryRevocations periodically revokes the certificates in m.pendingRevocations that are no longer

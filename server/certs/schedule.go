@@ -22,7 +22,7 @@ const (
 	scanIntervalMin, scanIntervalMax = 100 * time.Millisecond, time.Minute
 )
 
-// job is the state of a configured name, guarded by Manager.mu.
+// job is the state of a name, guarded by Manager.mu.
 type job struct {
 	startAt time.Time // when this node may start; zero unless the name is due
 	failure *failure  // the latest failure on any node; see lastFailure
@@ -30,6 +30,8 @@ type job struct {
 	ari     ariState
 	// revisionToRevoke is the certificate that an operator wants revoked. It is due immediately.
 	revisionToRevoke revision
+	// failedRenewal is the certificate on demand whose first attempt at a renewal is past.
+	failedRenewal revision
 }
 
 // lastFailure returns the failure that still applies, or nil. Its times follow steps of the wall clock, so the

@@ -7,9 +7,12 @@ import (
 	"time"
 )
 
-// recordToServe returns the record to serve for a configured name, or nil. It prefers valid to expired,
+// recordToServe returns the record to serve for a name, or nil. It prefers valid to expired,
 // then publicly trusted to untrusted, then the record that the configuration selects.
 func (m *Manager) recordToServe(s *settings, name string) *record {
+	if s.isOnDemand(name) {
+		return m.recordOnDemand(s, name)
+	}
 	if !s.hasName(name) {
 		return nil
 	}
@@ -31,16 +34,16 @@ func (m *Manager) recordToServe(s *settings, name string) *record {
 }
 
 // manages reports whether certificates are ordered and renewed for a name. A covered name is managed
-// only while it is still served with its own certificate.
+// only while it is still served with its own certificate, and a name on demand only while it also has a website.
 func (m *Manager) manages(s *settings, name string) bool {
 	if s.names[name] {
 		return true
 	}
 	r := m.recordToServe(s, name)
-	return r != nil && r.Name == name
+	return r != nil && r.Name == name && (s.hasName(name) || m.node.HasWebsite(name))
 }
 
-// managedNames returns the names for which manages is true.
+// managedNames returns the configured names for which manages is true.
 func (m *Manager) managedNames(s *settings) (names []string) {
 	for _, name := range s.allNames {
 		if m.manages(s, name) {
@@ -53,7 +56,7 @@ func (m *Manager) managedNames(s *settings) (names []string) {
 // Certificates returns the certificates for a lower-case server name, the preferred one first.
 func (m *Manager) Certificates(name string) (all []*tls.Certificate) {
 	s := m.settings.Load()
-	if len(s.names) == 0 {
+	if len(s.names) == 0 && s.Ask == nil {
 		return nil
 	}
 	for _, r := range [...]*record{m.recordToServe(s, name), m.recordToServe(s, wildcardOf(name))} {
@@ -64,7 +67,7 @@ func (m *Manager) Certificates(name string) (all []*tls.Certificate) {
 	return all
 }
 
-// All returns the certificate of each managed name.
+// All returns the certificate of each managed name, except those on demand.
 func (m *Manager) All() (all []*tls.Certificate) {
 	s := m.settings.Load()
 	for _, name := range m.managedNames(s) {

@@ -45,8 +45,11 @@ type settings struct {
 	names, wildcardCoveredHosts map[string]bool
 	allNames                    []string // the union of names and wildcardCoveredHosts
 	// orderMethodHash is a hash of the settings that determine how orders are placed. digest also
-	// includes the names.
+	// includes the names and Ask.
 	orderMethodHash, digest string
+	// askHash is like orderMethodHash, but includes Ask. It and application are set only with Ask.
+	askHash     string
+	application *application
 }
 
 func newSettings(cfg Config, hasFile func(name string) bool) (*settings, error) {
@@ -84,6 +87,10 @@ func newSettings(cfg Config, hasFile func(name string) bool) (*settings, error) 
 		method = fmt.Appendln(method, s.EAB.KeyID, secret)
 	}
 	s.orderMethodHash = checksum(method)
+	if s.Ask != nil {
+		method = fmt.Appendln(method, s.Ask.Origin, s.Ask.Path)
+		s.askHash = checksum(method)
+	}
 	s.digest = checksum(fmt.Append(method, slices.Sorted(maps.Keys(s.names))))
 	return s, nil
 }
@@ -127,6 +134,16 @@ func (s *settings) addHosts(hosts []string, hasFile func(name string) bool) {
 }
 
 func (s *settings) hasName(name string) bool { return s.names[name] || s.wildcardCoveredHosts[name] }
+
+// isOnDemand reports whether a name's orders need the application's approval.
+func (s *settings) isOnDemand(name string) bool {
+	return s.Ask != nil && !s.hasName(name) && !isWildcard(name)
+}
+
+// mayOrderOnDemand reports whether a name on demand may get its first certificate.
+func (s *settings) mayOrderOnDemand(name string) bool {
+	return s.isOnDemand(name) && validName(name) && !s.names[wildcardOf(name)] && !needsPrivateCA(s.CA, name)
+}
 
 // coversHosts reports whether name is a wildcard that covers a host in s.wildcardCoveredHosts.
 func (s *settings) coversHosts(name string) bool {

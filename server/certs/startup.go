@@ -14,10 +14,23 @@ const startupWait = 10 * time.Second
 // startup holds flags that are never cleared.
 type startup struct {
 	hasAllCertificates atomic.Bool // no certificate was missing
+	loadedCertificates atomic.Bool // the data directory had a valid certificate
 	initialSyncDone    atomic.Bool // the initial sync with the peers is done
 	// startedWithoutPeers means that no peer appeared in time and the node has no certificate. If peers
 	// appear later, it must still copy their certificates before they add it to DNS.
 	startedWithoutPeers atomic.Bool
+}
+
+// hasAll reports whether no certificate is known to be missing. Only its peers can tell an empty node which names
+// on demand there are.
+func (m *Manager) hasAll() bool {
+	return m.MissingCount() == 0 && (m.settings.Load().Ask == nil || m.startup.loadedCertificates.Load())
+}
+
+// hasAny reports whether the node serves a valid ACME certificate.
+func (m *Manager) hasAny() bool {
+	s := m.settings.Load()
+	return m.MissingCount() < len(s.names) || (s.Ask != nil && m.store.hasValidCertificate())
 }
 
 // Ready reports whether the node may accept clients.
@@ -41,15 +54,15 @@ func (m *Manager) advanceStartup(started time.Time, searching bool) bool {
 	m.mu.Lock()
 	peers, pending := len(m.peers), len(m.peersLocked(func(p *peerState) bool { return !p.startupSyncDone }))
 	m.mu.Unlock()
-	missing, late := m.MissingCount(), time.Since(started) >= startupWait
+	late := time.Since(started) >= startupWait
 	membersKnown := !searching || late
-	if missing == 0 {
+	if m.hasAll() {
 		m.startup.hasAllCertificates.Store(true)
 	}
 	switch {
 	case !m.sharesKeys(), peers > 0 && pending == 0 && membersKnown:
 		m.startup.initialSyncDone.Store(true)
-	case peers == 0 && membersKnown && missing < len(m.settings.Load().names):
+	case peers == 0 && membersKnown && m.hasAny():
 		m.startup.initialSyncDone.Store(true)
 	case peers == 0 && late: // a wiped seed knows no peers, so they must find it
 		m.startup.startedWithoutPeers.Store(true)

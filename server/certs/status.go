@@ -84,13 +84,13 @@ func (m *Manager) statusLocked(s *settings, name string) Status {
 	return st
 }
 
-// FailingNames returns this node's names that have no certificate or whose last attempt failed.
+// FailingNames returns this node's configured names that have no certificate or whose last attempt failed.
 func (m *Manager) FailingNames() (all []Status) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s := m.settings.Load()
 	for k, j := range m.jobs {
-		if !m.manages(s, k.Name) {
+		if s.isOnDemand(k.Name) || !m.manages(s, k.Name) {
 			continue
 		}
 		if m.recordToServe(s, k.Name) == nil || j.failure != nil && j.lastFailure(s, m.store.get(k)) != nil {
@@ -106,7 +106,7 @@ func (m *Manager) localStatuses() ([]Status, string) {
 	all := m.node.Files()
 	m.mu.Lock()
 	s := m.settings.Load()
-	for _, name := range m.managedNames(s) {
+	for _, name := range slices.Concat(m.managedNames(s), m.listedCustomersLocked(s)) {
 		all = append(all, m.statusLocked(s, name))
 	}
 	m.mu.Unlock()

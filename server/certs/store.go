@@ -129,6 +129,11 @@ func (s *store) removeLocked(r *record) {
 	s.unsaved[r.key] = true
 }
 
+func (s *store) hasValidCertificate() bool {
+	now := time.Now()
+	return slices.ContainsFunc(s.all(), func(r *record) bool { return r.certificate != nil && r.valid(now) })
+}
+
 // all returns all records, including expired ones.
 func (s *store) all() []*record {
 	s.mu.RLock()

@@ -20,12 +20,15 @@ type throttle struct {
 }
 
 // recordOutcome updates the throttle. Only failures that are not specific to a name count.
-func (m *Manager) recordOutcome(err error) {
+func (m *Manager) recordOutcome(o *order, err error) {
 	_, unavailable := errors.AsType[unavailableError](err)
 	general := unavailable || err != nil && m.awaitingSeeds()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	t := &m.throttle
+	if o.isFirstOnDemand {
+		t = &m.demands.throttle
+	}
 	if !general {
 		*t = throttle{failures: max(t.failures-1, 0)}
 		return

@@ -95,7 +95,7 @@ func TestAutomaticOrdersReserveAValidationForTheOperator(t *testing.T) {
 				equal(t, label+": failed validations", w.maxHourlyValidations(), want)
 				equal(t, label+": the error keeps the CA's", strings.Contains(nodes[0].FailingNames()[0].LastError, "refused"), true)
 				w.pointDNSAt("")
-				_, err := nodes[1].Renew(t.Context(), testHost, false)
+				_, err := nodes[1].Renew(t.Context(), testHost, KeepOld)
 				equal(t, label+": error of the operator's order", err, nil)
 				w.commonSerial(testHost, nodes...)
 			})

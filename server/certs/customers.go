@@ -1,0 +1,183 @@
+package certs
+
+// customers.go keeps the names on demand after their first order. There is no list of them: with ACME.Ask, each
+// valid stored certificate is served, and has a job that renews it.
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"time"
+)
+
+const (
+	// failureRetention is how long a failed first order is listed after its backoff has ended.
+	failureRetention = 24 * time.Hour
+	// expiredRetention is how long the key of a name on demand is kept after its certificate has expired.
+	expiredRetention = 24 * time.Hour
+	// jobsMax limits the failed first orders that are remembered.
+	jobsMax = 2 * namesMax
+	// failedRenewalsMax is the number of consecutive certificates whose renewal must fail to cause a warning.
+	failedRenewalsMax = 10
+)
+
+// customers describes the names on demand. It is guarded by Manager.mu.
+type customers struct {
+	count int // those with a certificate
+	// failedRenewals counts the certificates whose first attempt at a renewal has failed, on any node, since a
+	// renewal succeeded. lastFailed is the latest of them.
+	failedRenewals int
+	lastFailed     *record
+	lastError      string
+}
+
+// recordOnDemand returns the record to serve for a name on demand, or nil. Files and configured wildcards come
+// first.
+func (m *Manager) recordOnDemand(s *settings, name string) *record {
+	own, now := m.store.bestCertificate(name, s.caID), time.Now()
+	if !own.valid(now) || m.node.HasFile(name) {
+		return nil
+	}
+	wildcard := m.recordToServe(s, wildcardOf(name))
+	if wildcard.valid(now) && (wildcard.isTrusted(m.store.roots) || !own.isTrusted(m.store.roots)) {
+		return nil
+	}
+	return own
+}
+
+// ServesOnDemand reports whether a lower-case name is served with a certificate on demand.
+func (m *Manager) ServesOnDemand(name string) bool {
+	s := m.settings.Load()
+	return s.isOnDemand(name) && m.recordOnDemand(s, name) != nil
+}
+
+func (m *Manager) isFullLocked(s *settings) bool { return len(s.names)+m.customers.count >= namesMax }
+
+func (m *Manager) syncCustomers() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.syncCustomersLocked(m.settings.Load())
+}
+
+// syncCustomersLocked gives each certificate on demand a job, and deletes the jobs of names that have ended.
+func (m *Manager) syncCustomersLocked(s *settings) {
+	if s.Ask == nil {
+		m.customers = customers{}
+		return
+	}
+	m.customers.count = 0
+	for _, r := range m.store.all() {
+		if s.isOnDemand(r.Name) && m.recordOnDemand(s, r.Name) == r {
+			m.customers.count++
+			m.addCustomerLocked(s, r)
+		}
+	}
+	retention := failureRetention
+	if len(m.jobs) >= jobsMax {
+		retention = 0
+	}
+	maps.DeleteFunc(m.jobs, func(k key, j *job) bool {
+		if !s.isOnDemand(k.Name) || m.claims[k] != nil || m.recordOnDemand(s, k.Name) != nil {
+			return false
+		}
+		isFailedFirstOrder := j.failure != nil && j.failure.Replaces == revision{}
+		return !isFailedFirstOrder || time.Since(j.retryAt) > retention
+	})
+}
+
+func (m *Manager) addCustomerLocked(s *settings, r *record) {
+	k := s.recordKey(r.Name)
+	if m.jobs[k] != nil {
+		return
+	}
+	j := new(job)
+	if time.Now().After(r.renewAt()) {
+		// Its first attempt is past. After a restart, only the names that have long been failing are due.
+		j.failedRenewal = r.revision
+	}
+	m.jobs[k] = j
+}
+
+// putRecord stores a record that this node has ordered or received.
+func (m *Manager) putRecord(r *record) (kept bool, err error) {
+	isRenewal := m.ServesOnDemand(r.Name)
+	kept, err = m.store.put(r)
+	if !kept {
+		return false, err
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.demands.settleLocked(r.Name)
+	if !m.ServesOnDemand(r.Name) {
+		return true, nil
+	}
+	m.addCustomerLocked(m.settings.Load(), r)
+	if isRenewal {
+		m.customers.failedRenewals = 0
+	} else {
+		m.customers.count++
+	}
+	return true, nil
+}
+
+// noteFailureLocked is called with each new failure of a name on demand.
+func (m *Manager) noteFailureLocked(s *settings, j *job, f *failure) {
+	if time.Now().Before(f.Next) { // a claim can bring an old failure
+		m.demands.settleLocked(f.Name)
+	}
+	served := m.recordOnDemand(s, f.Name)
+	if served == nil {
+		return
+	}
+	m.customers.lastError = f.Name + ": " + f.Message
+	if j.failedRenewal != served.revision {
+		j.failedRenewal = served.revision
+		m.customers.failedRenewals++
+		m.customers.lastFailed = served
+	}
+}
+
+// DemandFault returns why certificates on demand need the operator, or nil. The failure of one customer among
+// others is no fault.
+func (m *Manager) DemandFault() error {
+	s := m.settings.Load()
+	if s.Ask == nil {
+		return nil
+	}
+	if err := s.application.fault(); err != nil {
+		return err
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	c := &m.customers
+	if c.failedRenewals >= failedRenewalsMax && c.lastFailed.valid(time.Now()) {
+		return fmt.Errorf("the last %d renewals failed, such as %s", failedRenewalsMax, c.lastError)
+	}
+	if m.allRenewalsFailLocked(s) {
+		return errors.New("all renewals fail, such as " + c.lastError)
+	}
+	return nil
+}
+
+func (m *Manager) allRenewalsFailLocked(s *settings) (fail bool) {
+	for k, j := range m.jobs {
+		if !s.isOnDemand(k.Name) || !m.manages(s, k.Name) {
+			continue
+		}
+		if j.lastFailure(s, m.store.get(k)) == nil {
+			return false
+		}
+		fail = true
+	}
+	return fail
+}
+
+// listedCustomersLocked returns the names on demand that have a certificate or a failed first order.
+func (m *Manager) listedCustomersLocked(s *settings) (names []string) {
+	for k, j := range m.jobs {
+		if s.isOnDemand(k.Name) && (m.recordOnDemand(s, k.Name) != nil || j.lastFailure(s, m.store.get(k)) != nil) {
+			names = append(names, k.Name)
+		}
+	}
+	return names
+}
