@@ -7,7 +7,7 @@ import "testing"
 // forgetHostSSH removes what a machine has inherited from the host, and could make a login as root fail:
 // a locked or expired account, another shell, rules against logins, and the host's SSH settings.
 const forgetHostSSH = `usermod --password '*' --expiredate '' --shell /bin/bash root
-rm -rf /root/.ssh /root/.bashrc /etc/ssh/sshrc /etc/hosts.deny /etc/nologin /run/nologin
+rm -rf ~/.ssh ~/.bashrc /etc/ssh/sshrc /etc/hosts.deny /etc/nologin /run/nologin
 mkdir -p /run/sshd
 `
 
