@@ -106,8 +106,8 @@ func testTickets(t *testing.T, o *fullOrigin) {
 	collapsed := o.sumMetric(t, "edge_cache_collapsed_total")
 	follower, visitorA, visitorB := o.send(0, 7, "GET /page", ""), o.send(0, 8, "GET /page", first), o.send(1, 9, "GET /page", second)
 	o.awaitMetric("edge_cache_collapsed_total", collapsed+3)
-	// A known address displaces the shared fetch. The visitors then queue with their tickets, and displace it in turn.
-	newTicket(o.send(0, 4, "GET /refused", "")())
+	// Only a ticket displaces the shared fetch. The visitors then queue with their older tickets, and displace it in turn.
+	o.wantRefusal(o.send(0, 6, "GET /refused", third)())
 	newTicket(leader())
 	newTicket(follower())
 	newTicket(o.send(2, 10, "POST /refused", "")())

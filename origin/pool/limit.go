@@ -129,6 +129,7 @@ func (l *concurrencyLimiter) acquire(ctx context.Context, hint *Hint, maxWait ti
 		l.waitingSince = time.Now()
 	}
 	p := l.joinParty(hint, id)
+	deadline := time.Now().Add(maxWait)
 	if l.tickets && p.rank == RankNew && l.overloaded() {
 		maxWait = min(maxWait, newClientWait)
 	}
@@ -140,7 +141,12 @@ func (l *concurrencyLimiter) acquire(ctx context.Context, hint *Hint, maxWait ti
 	if w.party != nil {
 		l.stats.Queued.Add(1)
 	}
-	return l.await(ctx, w, maxWait)
+	joined := l.await(ctx, w, maxWait, hint.Joined)
+	if joined && w.party != nil {
+		l.waiting.promote(w.party, RankKnown)
+		l.await(ctx, w, time.Until(deadline), nil)
+	}
+	return l.endWait(ctx, w)
 }
 
 // joinParty returns the party for a request, with its rank. Called with mu held.
@@ -164,15 +170,22 @@ func (l *concurrencyLimiter) joinParty(hint *Hint, id ticket.ID) *party {
 	return p
 }
 
-// await returns w's result. It is called with mu held, and releases it while it waits.
-func (l *concurrencyLimiter) await(ctx context.Context, w *waiter, maxWait time.Duration) error {
+// await releases mu until w has left the queue or must leave it, or until joined is closed. It reports the latter.
+func (l *concurrencyLimiter) await(ctx context.Context, w *waiter, maxWait time.Duration, joined <-chan struct{}) bool {
 	l.mu.Unlock()
+	defer l.mu.Lock()
 	select {
+	case <-joined:
+		return true
 	case <-w.left:
 	case <-ctx.Done():
 	case <-time.After(maxWait):
 	}
-	l.mu.Lock()
+	return false
+}
+
+// endWait takes w out of the queue if it is still there, and returns its result. Called with mu held.
+func (l *concurrencyLimiter) endWait(ctx context.Context, w *waiter) error {
 	switch canceled := ctx.Err(); {
 	case w.party != nil && canceled != nil:
 		l.waiting.remove(w, canceled)

@@ -271,6 +271,9 @@ type Hint struct {
 	Ticket ticket.Claim
 	// Background gives the request at least RankKnown, because no client can repeat it.
 	Background bool
+	// Joined is closed once several clients wait for the request. It then has at least RankKnown, also
+	// without Config.Tickets. May be nil.
+	Joined <-chan struct{}
 }
 
 // UnavailableError means that no endpoint is usable.

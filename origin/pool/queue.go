@@ -4,7 +4,7 @@ package pool
 //
 // The requests of one ticket or address form a party, and keep their order of arrival. Heaps order the
 // parties, so a grant, a release or a drop moves at most two entries, in logarithmic time. Without
-// Config.Tickets each request is a party of its own, and the order is first come, first served.
+// Config.Tickets each request is a party of its own, and only shared fetches overtake others.
 //
 // A party that its path's or client's share blocks (share.go) moves to a lane for that share. A grant
 // then skips the whole lane with one test.
@@ -17,13 +17,13 @@ import (
 	"edgecdn/internal/ticket"
 )
 
-// Rank is a request's class in a queue with tickets. Lower ranks go first.
+// Rank is a request's class in the queue. Lower ranks go first.
 type Rank int
 
 // The ranks.
 const (
 	RankTicket Rank = iota // has a valid ticket
-	RankKnown              // its address had to wait recently, or a refresh cannot repeat it
+	RankKnown              // its address had to wait recently, a refresh cannot repeat it, or several clients share it
 	RankNew                // all others
 	RankHeavy              // its ticket or address already holds heavySlots slots
 	rankCount
@@ -141,6 +141,12 @@ func (q *queue) remove(w *waiter, err error) {
 	q.reorder(w.party, User{})
 	w.party, w.err = nil, err
 	close(w.left)
+}
+
+// promote gives a party at least the given rank.
+func (q *queue) promote(p *party, rank Rank) {
+	p.rank = min(p.rank, rank)
+	q.reorder(p, p.lane)
 }
 
 // setSlots records how many slots a ticket or an address holds.

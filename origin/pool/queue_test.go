@@ -211,3 +211,36 @@ func TestTicketsRequireConcurrencyAndAQueue(t *testing.T) {
 		}
 	}
 }
+
+func TestJoinedFetchOvertakesPrivateRequests(t *testing.T) {
+	for tickets, order := range map[bool]string{true: "ticket shared private alone", false: "shared private alone ticket"} {
+		withQueue(t, 1, 10, tickets, func(f *queueFixture) {
+			held := f.hold(1)
+			joined := make(chan struct{})
+			f.send("private", from(2))
+			f.send("alone", Hint{User: User{Client: 3}, Joined: make(chan struct{})})
+			f.send("shared", Hint{User: User{Client: 4}, Joined: joined})
+			f.send("ticket", withTicket(5))
+			close(joined)
+			synctest.Wait()
+			held.Done()
+			f.wantWithin(time.Second, order)
+		})
+	}
+}
+
+func TestJoinedFetchWaitsForTheQueueTimeout(t *testing.T) {
+	withQueue(t, 1, 10, true, func(f *queueFixture) {
+		const timeout = 5 * time.Second
+		f.hold(1)
+		f.send("first", from(2))
+		f.wantWithin(overloadedAfter, "")
+		joined := make(chan struct{})
+		f.send("new", from(3))
+		f.send("shared", Hint{User: User{Client: 4}, Joined: joined})
+		f.wantWithin(newClientWait/2, "")
+		close(joined)
+		f.wantWithin(timeout-newClientWait/2-time.Millisecond, "new! first!")
+		f.wantWithin(time.Millisecond, "shared!")
+	})
+}

@@ -87,6 +87,9 @@ type Request struct {
 	Background bool
 	// Requeued is set if the request has a ticket, and the origin's queue refused the fill that it had joined.
 	Requeued bool
+	// StoreOnly is set if the request has a spare handler, which must not wait for an origin. If no stored
+	// response serves the request, the handler writes nothing and sets Declined.
+	StoreOnly, Declined bool
 	// IgnoresMeasures exempts an operator's probe from temporary measures.
 	IgnoresMeasures bool
 	// VariesByHost is set on a fetch whose response is expected to have the host in Vary, and so in its key.
@@ -134,6 +137,7 @@ type Request struct {
 // SharedFetch tells the origin client how a fetch that several clients may wait for is used.
 type SharedFetch struct {
 	Storing atomic.Bool    // the response's body is being stored
+	Joined  chan struct{}  // closed when a second request waits for the fetch
 	Ended   *atomic.Uint64 // counts the requests that were ended because their endpoint froze
 }
 
