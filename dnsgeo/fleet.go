@@ -67,12 +67,7 @@ type siteNodes struct {
 // newFleet builds a fleet from nodes. prev is the fleet that it replaces, or nil.
 func newFleet(z *zones, nodes []Node, prev *fleet) *fleet {
 	f := &fleet{sourceNodes: sortedNodes(nodes), lastHealthy: make(map[string][numFamilies][]string)}
-	leave := z.exclusionConfig
-	if !slices.ContainsFunc(f.sourceNodes, func(n Node) bool { return !n.Cold && exclusionReason(&n, &leave) == "" }) {
-		// If no eligible node is warm, use the cold ones.
-		cold := false
-		leave.Cold = &cold
-	}
+	leave := z.exclusionConfig.forNodes(f.sourceNodes)
 	for i := range f.sourceNodes {
 		n := &f.sourceNodes[i]
 		m := fleetNode{Node: n, exclusionReason: exclusionReason(n, &leave), hash: xxh3.HashString(n.Name)}
@@ -139,6 +134,14 @@ func (f *fleet) ensureSite(n *Node) int {
 	}
 	f.sites = append(f.sites, s)
 	return len(f.sites) - 1
+}
+
+// forNodes returns the rules that apply to nodes: if no eligible node is warm, the cold ones are used.
+func (l Leave) forNodes(nodes []Node) Leave {
+	if !slices.ContainsFunc(nodes, func(n Node) bool { return !n.Cold && exclusionReason(&n, &l) == "" }) {
+		l.Cold = new(false)
+	}
+	return l
 }
 
 // exclusionReason returns why a node is excluded from answers, or "".

@@ -5,6 +5,7 @@ package dnsgeo
 //
 //  1. Rank the sites: those preferred for the location first, then by distance (distance.go).
 //  2. Skip a site if it sheds this client's network, unless no other site can serve it.
+//     If all sites shed it, start with the one that would take it back first.
 //  3. Order a site's nodes by weighted rendezvous hashing of the client's network.
 //  4. If no node is eligible, apply the name's when_down policy.
 //
@@ -163,7 +164,7 @@ func (c *nodeChoice) pickFamily(family family, f *fleet, d *dynamicName, order [
 			if !s.hasEligibleNode {
 				continue
 			}
-			sheds := s.shedPercent > 0 && hashFraction(key, f.sites[r.siteIndex].hash)*100 < float64(s.shedPercent)
+			sheds := s.shedPercent > 0 && f.sites[r.siteIndex].shedMargin(family, key) > 0
 			if s.shedPercent > 0 && len(order) > 1 {
 				c.hashedPrefixBits = bits
 			}
@@ -180,10 +181,27 @@ func (c *nodeChoice) pickFamily(family family, f *fleet, d *dynamicName, order [
 		if !skipped || len(c.nodes[family]) > 0 {
 			break
 		}
+		order = sortedByShedMargin(order, f, family, key)
 	}
 	if len(c.nodes[family]) == 0 && !otherFamilyHasNodes(family, f, order) {
 		c.applyDownPolicy(family, f, d, order, trace)
 	}
+}
+
+// shedMargin returns by how many percent the site's shedding must fall before it takes a client's network back.
+// It is positive if the site sheds that network.
+func (s *site) shedMargin(family family, key uint64) float64 {
+	return float64(s.byFamily[family].shedPercent) - 100*hashFraction(key, s.hash)
+}
+
+// sortedByShedMargin returns the order of the sites for a client that all of them shed. By distance, the
+// nearest site would get all such clients, and the others would become idle.
+func sortedByShedMargin(order []rankedSite, f *fleet, family family, key uint64) []rankedSite {
+	order = slices.Clone(order)
+	slices.SortStableFunc(order, func(a, b rankedSite) int {
+		return cmp.Compare(f.sites[a.siteIndex].shedMargin(family, key), f.sites[b.siteIndex].shedMargin(family, key))
+	})
+	return order
 }
 
 // otherFamilyHasNodes reports whether an empty answer is better than the when_down policy. That is the

@@ -130,7 +130,6 @@ func TestPick(t *testing.T) {
 		{"behind within the bound", name(nil), with(func(n *Node) { n.Lag = 9 * time.Second }, "fra-2"), paris(), "fra-1 fra-2"},
 		{"shedding everything", name(nil), with(func(n *Node) { n.Shed = 100 }, "fra"), paris(), "iad-1 iad-2"},
 		{"one of two sheds: the other takes it", name(func(d *dynamicName) { d.nodesPerAnswer = 1 }), with(func(n *Node) { n.Shed = 100 }, "fra-1"), paris(), "fra-2"},
-		{"all shed everything: the nearest", name(nil), with(func(n *Node) { n.Shed = 100 }, "fra", "iad", "nrt"), paris(), "fra-1 fra-2"},
 		{"all down: all", name(nil), excluded(ExcludedDead), paris(), "fra-1 fra-2"},
 		{"all down: all but those taken out", name(nil), append(excluded(ExcludedByOperator, "fra")[:2], excluded(ExcludedDead, "iad", "nrt")[2:]...), paris(), "iad-1 iad-2"},
 		{"all down: nothing", name(func(d *dynamicName) { d.whenDown = "nodata" }), excluded(ExcludedDead), paris(), ""},

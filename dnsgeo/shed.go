@@ -3,14 +3,21 @@ package dnsgeo
 // shed.go decides what percentage of its clients an overloaded node sheds. The state is kept here, so
 // that pickNodes remains a pure function.
 //
-//	load above leave.load    one step up, every shedIncreaseInterval
+//	load above leave.load    one step up, every shedIncreaseInterval, if another node has room
 //	load in between          no change
 //	load below leave.return  half a step down, every shedDecreaseInterval
 //
 // A step takes effect only as cached answers expire, so steps are small and infrequent, and each change
 // of direction halves them. The percentage settles once the load is between the thresholds.
+//
+// The node that sheds least takes no step up. It lowers the others by half a step instead. Otherwise, in a rush
+// on the whole cluster, each node in turn would rise to 100 %, and clients would stay far away long after it.
 
-import "time"
+import (
+	"cmp"
+	"slices"
+	"time"
+)
 
 const (
 	shedStep             = 10 // percent
@@ -84,23 +91,56 @@ func (r *Responder) expireCold(nodes []Node, now time.Time) []Node {
 }
 
 // applyShedding sets each node's Shed from its load. It keeps state only for current nodes that are
-// shedding.
+// shedding or have just taken a step.
 func (r *Responder) applyShedding(nodes []Node, now time.Time) []Node {
-	seen := make(map[string]*shedder, len(r.shedders))
+	leave := r.cfg.Leave.forNodes(nodes)
+	all := make([]*shedder, len(nodes))
+	var inAnswers []*shedder
+	anyHasRoom := false
 	for i := range nodes {
 		n := &nodes[i]
-		s := r.shedders[n.Name]
-		if s == nil {
-			if n.Load <= r.cfg.Leave.Load {
-				continue
-			}
-			s = new(shedder)
-		}
-		n.Shed = s.observe(now, n.Load, &r.cfg.Leave)
-		if s.percent > 0 {
-			seen[n.Name] = s
+		all[i] = cmp.Or(r.shedders[n.Name], new(shedder))
+		if exclusionReason(n, &leave) == "" && !n.Unreachable.IsValid() {
+			inAnswers = append(inAnswers, all[i])
+			anyHasRoom = anyHasRoom || n.Load <= leave.Load
 		}
 	}
-	r.shedders = seen
+	for i, s := range all {
+		overloaded := nodes[i].Load > leave.Load
+		switch {
+		case overloaded && exclusionReason(&nodes[i], &leave) != "": // it may be dead, and its load outdated
+		case overloaded && !anyHasRoom: // it would only exchange clients with other full nodes
+		case overloaded && s.shedsLeast(inAnswers):
+			s.handBack(now, inAnswers)
+		default:
+			s.observe(now, nodes[i].Load, &leave)
+		}
+	}
+	r.shedders = map[string]*shedder{}
+	for i, s := range all {
+		nodes[i].Shed = s.percent
+		if s.percent > 0 || now.Before(s.nextStepAt) {
+			r.shedders[nodes[i].Name] = s
+		}
+	}
 	return nodes
+}
+
+// shedsLeast reports whether s is one of all, and each of the others sheds more.
+func (s *shedder) shedsLeast(all []*shedder) bool {
+	rival := func(other *shedder) bool { return other != s && other.percent <= s.percent }
+	return slices.Contains(all, s) && !slices.ContainsFunc(all, rival)
+}
+
+// handBack takes the place of a step up: it lowers the other nodes' percentages.
+func (s *shedder) handBack(now time.Time, all []*shedder) {
+	if now.Before(s.nextStepAt) {
+		return
+	}
+	s.nextStepAt = now.Add(shedIncreaseInterval)
+	for _, other := range all {
+		if other != s {
+			other.percent = max(other.percent-shedStep/2, 0)
+		}
+	}
 }

@@ -66,11 +66,11 @@ func TestIdleSheddersAreDeleted(t *testing.T) {
 	nodes := threeSites()
 	r := newTestResponder(t, Config{}, &nodes)
 	now := time.Now()
-	for i := range nodes {
+	for i := range len(nodes) - 1 { // the last one has room
 		nodes[i].Load = 100
 	}
 	r.refreshFleet(now)
-	if f := r.snap.Load().fleet; f.sites[0].byFamily[ipv4].shedPercent != shedStep || len(r.shedders) != len(nodes) {
+	if f := r.snap.Load().fleet; f.sites[0].byFamily[ipv4].shedPercent != shedStep || len(r.shedders) != len(nodes)-1 {
 		t.Errorf("the site sheds %d%%, %d states", f.sites[0].byFamily[ipv4].shedPercent, len(r.shedders))
 	}
 	nodes = nodes[:1]
