@@ -50,6 +50,8 @@ type Node struct {
 	// SkewSeconds is how far the node's clock is ahead of the responding node's.
 	SkewSeconds  float64  `json:"skew_seconds"`
 	FailedProbes []string `json:"failed_probes,omitempty"`
+	// Overloaded means that the HTTP/3 probes in FailedProbes failed while the node refused handshakes.
+	Overloaded bool `json:"overloaded,omitempty"`
 	// DNSOmitted is why the responding node leaves this one out of its DNS answers, if it is a name server.
 	DNSOmitted string `json:"dns_omitted,omitempty"`
 }

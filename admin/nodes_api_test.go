@@ -14,7 +14,7 @@ func TestNodes(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	n := &fakeNode{nodes: NodeList{Clustered: true, Nodes: []Node{{
 		Name: "a", Self: true, Status: "alive", Since: at, Phase: "serving", Address: "10.0.0.1:7946", Public: []string{"h3://192.0.2.1:443"},
-		Place: &NodePlace{50, 8}, Heard: &at, FailedProbes: []string{"https"}, DNSOmitted: "draining",
+		Place: &NodePlace{50, 8}, Heard: &at, FailedProbes: []string{"https"}, Overloaded: true, DNSOmitted: "draining",
 	}}, Out: []NodeChangeRecord{{Key: "site/fra", By: "ops", Node: "a", Time: at}}}}
 	s, token, _ := newTestServer(t, n)
 	auth := "Bearer " + token

@@ -71,9 +71,10 @@ func (n *node) healthReport() cluster.Report {
 	for _, d := range stats.Disk.Directories {
 		objects += int64(d.Objects)
 	}
+	load, capacity := n.server.SampleLoad()
 	r := cluster.Report{
-		Load:     float64(n.server.Stats().Gate.HandlersBusy.Load()),
-		Capacity: float64(n.reloader.Current().Server.Limits.Handlers),
+		Load:     float64(load),
+		Capacity: float64(capacity),
 		Cold:     n.coldStart.isCold(objects),
 		Position: n.replicator.PositionHash(),
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"edgecdn/admin"
@@ -64,7 +65,9 @@ func describeNode(m *cluster.Member) admin.Node {
 	}
 	for _, p := range m.Report.Probes {
 		if !p.OK {
-			a.FailedProbes = append(a.FailedProbes, p.Name)
+			name, overloaded := strings.CutSuffix(p.Name, overloadedProbeSuffix)
+			a.FailedProbes = append(a.FailedProbes, name)
+			a.Overloaded = a.Overloaded || overloaded
 		}
 	}
 	return a

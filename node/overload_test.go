@@ -1,27 +1,56 @@
 package node
 
 import (
-	"fmt"
+	"net/http"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
-	"edgecdn/origin/pool"
+	"edgecdn/admin"
+	"edgecdn/cluster"
 )
 
-func TestOverloadProblemsNameTheRemedy(t *testing.T) {
-	for _, c := range []struct {
-		state  pool.State
-		remedy string
-	}{
-		{pool.State{Concurrency: pool.DefaultConcurrency, Active: 1000, Slow: 31}, ""},
-		{pool.State{Concurrency: 4096, Slow: 1000}, ""},
-		{pool.State{Concurrency: 8, Waiting: 100}, ""},
-		{pool.State{Concurrency: pool.DefaultConcurrency, Slow: 32}, "set origins.web.concurrency"},
-		{pool.State{Concurrency: 8, Overloaded: true}, "set origins.web.tickets"},
-		{pool.State{Concurrency: 8, Overloaded: true, Tickets: true}, "add capacity"},
-	} {
-		if got := overloadProblems("web", c.state); (got == nil) != (c.remedy == "") || !strings.Contains(fmt.Sprint(got), c.remedy) {
-			t.Errorf("%+v: got %v, want the remedy %q", c.state, got, c.remedy)
+func TestNodeAtItsHandshakeRateSaysThatItIsOverloaded(t *testing.T) {
+	n, _ := startNode(t, func(http.ResponseWriter, *http.Request) {})
+	limited := n.reloader.Current().Server
+	limited.Limits.HandshakeRate = 1
+	if err := n.server.Apply(limited); err != nil {
+		t.Fatal(err)
+	}
+	_, https := n.server.Addresses()
+	probe := cluster.Probe{OK: true}
+	for i := 0; i < 100 && !strings.HasSuffix(probe.Name, overloadedProbeSuffix); i++ {
+		probe = n.probeH3Listener(t.Context(), https[0], "localhost")
+	}
+	member := &cluster.Member{
+		PublicAddresses: n.reloader.Current().Cluster.Speaks,
+		Report:          cluster.Report{Probes: []cluster.Probe{probe}},
+	}
+	member.PublicAddresses = slices.Clone(member.PublicAddresses)
+	member.PublicAddresses[0].H3 = member.PublicAddresses[0].HTTPS
+	if got := describeNode(member); !got.Overloaded || !slices.Equal(got.FailedProbes, []string{"h3 " + https[0]}) {
+		t.Errorf("overloaded is %v, and %q have failed; want an overloaded h3 listener", got.Overloaded, got.FailedProbes)
+	}
+	if dnsNode(member).H3 {
+		t.Error("DNS advertises HTTP/3, want it omitted")
+	}
+	tick := time.NewTicker(10 * time.Millisecond)
+	defer tick.Stop()
+	for i := 0; n.healthReport().Load == 0; i++ {
+		if i == 1000 {
+			t.Fatal("the node reports no load, want the refusals in it")
 		}
+		<-tick.C
+	}
+}
+
+func TestRefusedHandshakesAreExplained(t *testing.T) {
+	var monitor limitMonitor
+	got := monitor.problems(func(emit emitter) {
+		emit.counter("edge_connections_refused_total", "", 5000, admin.Label{Name: "limit", Value: "handshake_rate"})
+	}, time.Now())
+	if len(got) != 1 || !strings.Contains(got[0].Detail, "each QUIC packet") || !strings.Contains(got[0].Detail, "only if the uplink has room") {
+		t.Errorf("got %+v, want a count of packets, and advice that considers the uplink", got)
 	}
 }

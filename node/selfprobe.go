@@ -21,6 +21,7 @@ import (
 
 	"edgecdn/cluster"
 	"edgecdn/request/route"
+	"edgecdn/server/gate"
 )
 
 const (
@@ -30,6 +31,10 @@ const (
 	// selfDialTimeout outlasts the backlog that builds up before an overloaded node refuses handshakes.
 	selfDialTimeout = 5 * time.Second
 )
+
+// overloadedProbeSuffix ends the name of an HTTP/3 probe that failed while the node refused handshakes.
+// Other nodes read it from the heartbeat.
+const overloadedProbeSuffix = " (overloaded)"
 
 // selfProbes holds the latest results of probing this node's listeners.
 type selfProbes struct {
@@ -76,14 +81,36 @@ func (n *node) probeListeners(ctx context.Context) (probes []cluster.Probe) {
 		}
 		probes = append(probes, cluster.Probe{Name: name, OK: n.acceptsConnection(ctx, network, dialAddress(address))})
 		if i >= len(http) && network == "tcp" && *cfg.Server.HTTP3 {
-			err := probeH3(ctx, dialAddress(address), probeServerName(cfg.Hosts), n.server.SelfProbeAgent())
-			if err != nil && n.state.currentPhase() == phaseServing && n.selfProbes.lastSucceeded("h3 "+address) {
-				n.log.Warn("HTTP/3 self-check failed: DNS advertises only HTTP/2 for this node", "listener", address, "err", err)
-			}
-			probes = append(probes, cluster.Probe{Name: "h3 " + address, OK: err == nil})
+			probes = append(probes, n.probeH3Listener(ctx, address, probeServerName(cfg.Hosts)))
 		}
 	}
 	return probes
+}
+
+// probeH3Listener probes a listener's HTTP/3, and logs a new failure. An overloaded node sends few of its
+// refusals, so only its counters tell them from a broken listener.
+func (n *node) probeH3Listener(ctx context.Context, address, serverName string) cluster.Probe {
+	refusals := n.overloadRefusals()
+	err := probeH3(ctx, dialAddress(address), serverName, n.server.SelfProbeAgent())
+	probe := cluster.Probe{Name: "h3 " + address, OK: err == nil}
+	if probe.OK {
+		return probe
+	}
+	warning := "HTTP/3 self-check failed: DNS advertises only HTTP/2 for this node"
+	if n.overloadRefusals() > refusals {
+		probe.Name += overloadedProbeSuffix
+		warning = "this node is overloaded and refuses HTTP/3: DNS advertises only HTTP/2 for it"
+	}
+	if n.state.currentPhase() == phaseServing && n.selfProbes.lastSucceeded(probe.Name) {
+		n.log.Warn(warning, "listener", address, "err", err)
+	}
+	return probe
+}
+
+// overloadRefusals counts the handshakes that were refused because the node was full.
+func (n *node) overloadRefusals() uint64 {
+	refused := &n.server.Stats().Gate.ConnectionsRefused
+	return refused[gate.Overloaded].Load() + refused[gate.TooManyHandshakesPerSecond].Load()
 }
 
 // acceptsConnection reports whether a listener accepts a connection. A reset counts as success: the

@@ -73,6 +73,9 @@ func (c *nodesListCmd) run(stdout io.Writer) error {
 }
 
 func nodeNotes(n *admin.Node) (notes []string) {
+	unreachable := slices.DeleteFunc(slices.Clone(n.FailedProbes), func(name string) bool {
+		return n.Overloaded && strings.HasPrefix(name, "h3 ")
+	})
 	for _, x := range []struct {
 		is   bool
 		text string
@@ -80,7 +83,8 @@ func nodeNotes(n *admin.Node) (notes []string) {
 		{n.Self, "this node"}, {n.Out, "out"}, {n.Gone, "gone"}, {n.Cold, "cold"},
 		{n.Status == "alive" && !n.Stream, "not connected"},
 		{n.SkewSeconds > 5 || n.SkewSeconds < -5, fmt.Sprintf("clock is off by %.0f s", n.SkewSeconds)},
-		{len(n.FailedProbes) > 0, "cannot reach its own " + strings.Join(n.FailedProbes, " and ")},
+		{n.Overloaded, "overloaded: refuses HTTP/3"},
+		{len(unreachable) > 0, "cannot reach its own " + strings.Join(unreachable, " and ")},
 		{n.DNSOmitted != "" && !n.Out && !n.Gone, "not in DNS answers: " + n.DNSOmitted},
 	} {
 		if x.is {

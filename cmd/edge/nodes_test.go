@@ -1,6 +1,7 @@
 package main
 
 import (
+	"strings"
 	"testing"
 
 	"edgecdn/admin"
@@ -22,6 +23,18 @@ func TestNodesInSaysWhoStaysGone(t *testing.T) {
 	} {
 		if got := nodeChangeResult(test.action, test.target, nodes); got != test.want {
 			t.Errorf("edge nodes %s %s: got %q, want %q", test.action, test.target, got, test.want)
+		}
+	}
+}
+
+func TestNotesTellOverloadFromABrokenListener(t *testing.T) {
+	for want, n := range map[string]admin.Node{
+		"cannot reach its own h3 :443":                              {FailedProbes: []string{"h3 :443"}},
+		"overloaded: refuses HTTP/3":                                {FailedProbes: []string{"h3 :443"}, Overloaded: true},
+		"overloaded: refuses HTTP/3, cannot reach its own http :80": {FailedProbes: []string{"http :80", "h3 :443"}, Overloaded: true},
+	} {
+		if got := strings.Join(nodeNotes(&n), ", "); got != want {
+			t.Errorf("got %q, want %q", got, want)
 		}
 	}
 }

@@ -42,7 +42,7 @@ type Limits struct {
 	// Maximum concurrent streams on one HTTP/2 or HTTP/3 connection. Default: 128.
 	Streams int `yaml:"streams"`
 	// Maximum concurrent requests, apart from hits that need no handler, such as those in memory; more get 503.
-	// Default: 2500 per GiB of memory.
+	// An eighth as many again can get other cached responses. Default: 2500 per GiB of memory.
 	Handlers int `yaml:"handlers"`
 	// Maximum open WebSockets, event streams and gRPC calls; more get 503. They count toward `handlers`
 	// only if that key is set and this key is not. Default: 12500 per GiB of memory.

@@ -61,6 +61,14 @@ func (b *backlog) shouldRefuse(now time.Time, wait time.Duration) bool {
 	return false
 }
 
+// declareOverload begins or prolongs an overload. Refusals for saturation call it, because they hide the backlog.
+func (b *backlog) declareOverload(now time.Time) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.lastRefusal = now
+	b.lastScheduled = time.Time{}
+}
+
 // overloadedAt reports whether a handshake arrived before the end of the latest overload.
 func (b *backlog) overloadedAt(arrival time.Time) bool {
 	return arrival.Before(b.lastRefusal.Add(backlogMaxArrivalGap))
@@ -88,5 +96,12 @@ func (b *backlog) recordAndCheckOverload(now time.Time, wait time.Duration) bool
 // AdmitHandshake reports whether a TLS handshake over TCP may proceed, given how long it waited for a
 // processor. If not, it counts a refusal, and the caller must refuse the connection.
 func (r *Connections) AdmitHandshake(waited time.Duration) bool {
-	return !r.handshakeBacklog.shouldRefuse(time.Now(), waited) || r.countRefusal(Overloaded)
+	now := time.Now()
+	if r.saturation.refusesTCP(now, now.Add(-waited)) {
+		r.handshakeBacklog.declareOverload(now)
+	} else if !r.handshakeBacklog.shouldRefuse(now, waited) {
+		return true
+	}
+	r.load.recordRefusal()
+	return r.countRefusal(Overloaded)
 }

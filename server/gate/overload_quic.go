@@ -33,10 +33,16 @@ func (r *Connections) AdmitQUICHandshake() bool {
 	r.handshakeBacklog.mu.Lock()
 	overloaded := r.handshakeBacklog.overloadedAt(now.Add(-maxWaitDuringOverload))
 	r.handshakeBacklog.mu.Unlock()
-	if overloaded || r.quicLoad.shouldRefuse(now, cap(r.quicTurns)) {
-		return r.countRefusal(Overloaded)
+	saturated, paused := r.saturation.refusesQUIC(now)
+	if saturated || paused {
+		r.quicLoad.declareOverload(now)
+	} else if !overloaded && !r.quicLoad.shouldRefuse(now, cap(r.quicTurns)) {
+		return true
 	}
-	return true
+	if saturated || !paused { // a pause outlasts the overload, and must move no clients in DNS
+		r.load.recordRefusal()
+	}
+	return r.countRefusal(Overloaded)
 }
 
 // QueueQUICHandshake counts an admitted QUIC handshake until dequeue is first called: when the server has
@@ -70,6 +76,14 @@ func (l *quicLoad) addQueued(n int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.queuedHandshakes += n
+}
+
+// declareOverload is like backlog.declareOverload.
+func (l *quicLoad) declareOverload(now time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.lastBusy = now
+	l.overloadEnd = now.Add(quicOverloadExtension)
 }
 
 func (l *quicLoad) beginWait() {
