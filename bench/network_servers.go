@@ -1,6 +1,6 @@
 package main
 
-// network_servers.go starts the servers of the network and visits topics. Each measurement has its own
+// network_servers.go starts the servers of the network, visits and overload topics. Each measurement has its own
 // network namespaces, so the ports can be fixed.
 
 import (
@@ -28,7 +28,7 @@ const (
 location /upload { proxy_pass http://127.0.0.1:8081; proxy_request_buffering off; }`
 	nginxCacheServerBlock = `listen 443 ssl http2; gzip on; gzip_types text/javascript;
 location / { proxy_pass https://origin; proxy_cache cache; proxy_set_header Connection ""; }`
-	networkNginxConfig = `daemon off; user root; pid pid; events {}
+	networkNginxConfig = `daemon off; user root; pid pid; worker_rlimit_nofile 16384; events { worker_connections 4096; }
 http { access_log off; types { text/javascript js; text/css css; text/html html; image/png png; } default_type application/octet-stream;
 client_body_temp_path body; proxy_temp_path proxy; fastcgi_temp_path fastcgi; uwsgi_temp_path uwsgi; scgi_temp_path scgi;
 ssl_certificate ../cert.pem; ssl_certificate_key ../key.pem; ssl_protocols TLSv1.3; proxy_ssl_protocols TLSv1.3;

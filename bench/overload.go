@@ -1,143 +1,195 @@
 package main
 
-// overload.go measures a server that receives more new TLS connections than it can handle.
+// overload.go measures how many pages a server delivers while more visitors arrive than its CPU can serve.
 
 import (
 	"context"
-	"crypto/tls"
+	"crypto/rand"
 	"errors"
 	"fmt"
-	"io"
-	"net"
-	"net/http"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
-	"sync"
-	"sync/atomic"
+	"strings"
 	"time"
+
+	"edgecdn/bench/link"
 )
 
 const (
-	overloadTimeout = 2 * time.Second
-	// The load lasts for overloadWarmup and then overloadWindow. Only clients that arrive during the
-	// window are counted.
-	overloadWarmup, overloadWindow = 5 * time.Second, 4 * time.Second
+	// A server may run for cpuQuota in each cpuPeriod. The links and the visitors need several times as much.
+	cpuQuota  = 2 * time.Millisecond
+	cpuPeriod = 20 * time.Millisecond
+
+	capacityVisitors = 25
+	capacityTime     = 6 * time.Second
+	// A peak follows calmTime at half the capacity. Visitors who arrive in its second half are counted.
+	calmTime = 3 * time.Second
+	peakTime = 24 * time.Second
+	// quickVisit is the time within which a visitor hardly notices a rush.
+	quickVisit = 3 * time.Second
+	// visitLagMax is how late the generator may start a visit. Beyond it, the machine is the limit and not the server.
+	visitLagMax = 500 * time.Millisecond
 )
 
-func overloadTopic(s *suite) *benchmarkTopic {
-	return &benchmarkTopic{name: "overload", title: "New TLS connections at twice the capacity", extraServers: []serverStarter{s.newEdge, s.newNginx}, customMeasure: measureOverload}
+const overloadText = "Higher is better. New visitors arrive at random times, each over its own link of 70 ms and 20 Mbit/s, and want a cached page of 21 files and 2.2 MB. " +
+	"They give up after 10 s, and repeat half of their failed attempts, at most twice. Each server has one thread and a tenth of a core; nginx has no access log and no HTTP/3. " +
+	"A peak lasts 24 s, and its second half counts."
+
+const overloadNote = "The capacity is measured with 25 visitors who repeat their visits. It can be too low, so a share can exceed 100 %. " +
+	"With a fallback, visitors also try HTTP/2 once HTTP/3 has failed or taken 300 ms. Those shares refer to the capacity over HTTP/3, which costs more."
+
+var (
+	overloadLink  = link.Profile{RoundTrip: 70 * time.Millisecond, Mbits: 20, Queue: 100 * time.Millisecond, BBR: true}
+	overloadLoads = []float64{2, 5}
+)
+
+// overloadCase is a row of the table.
+type overloadCase struct {
+	name, server               string
+	capacityDialer, peakDialer dialer
+}
+
+var overloadCases = []overloadCase{
+	{"edge, HTTP/2", viaEdge, dialHTTP2, dialHTTP2},
+	{"nginx, HTTP/2", viaNginx, dialHTTP2, dialHTTP2},
+	{"edge, HTTP/3 with a fallback", viaEdge, dialHTTP3, dialWithFallback},
 }
 
 func measureOverload(ctx context.Context, s *suite, t *benchmarkTopic) (*result, error) {
-	r := s.newResult(t)
-	r.Text = fmt.Sprintf("Each server is limited to a tenth of a core. Every client opens a connection, requests 1 kB and waits at most %v. Counting starts after %v.", overloadTimeout, overloadWarmup)
-	names := []string{"capacity, connections/s", "served in time, % of capacity"}
-	err := s.compare(t, r, names, func(template *server) ([]float64, error) {
-		first := len(s.processes)
-		srv, err := t.extraServers[slices.Index(t.servers, template)](ctx)
-		if err != nil {
-			return nil, err
-		}
-		group, err := srv.limitCPU()
-		defer func() {
-			s.stopProcessesFrom(first)
-			os.Remove(group)
-		}()
-		if err != nil {
-			return nil, err
-		}
-		capacity, err := connectionCapacity(ctx, srv)
-		if err != nil {
-			return nil, err
-		}
-		return []float64{capacity, 100 * measureGoodput(ctx, srv, 2*capacity) / capacity}, nil
-	})
-	// Drop the ratio columns: the second row is already a ratio.
-	for i := range r.Rows {
-		r.Columns, r.Rows[i] = r.Columns[:1+len(t.servers)], r.Rows[i][:1+len(t.servers)]
+	if err := s.writeCrowdFiles(); err != nil {
+		return nil, err
 	}
-	return r, err
+	r := s.newResult(t)
+	r.Text = overloadText
+	r.Columns = []string{"", "capacity, visits/s"}
+	for _, load := range overloadLoads {
+		r.Columns = append(r.Columns, fmt.Sprintf("%v times: %% of it in %v", load, quickVisit), fmt.Sprint("in ", patience))
+	}
+	rounds := map[[2]int][]float64{} // by row and figure
+	for range s.rounds {
+		for row, c := range overloadCases {
+			figures, err := s.measureRush(ctx, &c)
+			if err != nil {
+				return nil, fmt.Errorf("%s: %w", c.name, err)
+			}
+			for i, figure := range figures {
+				rounds[[2]int{row, i}] = append(rounds[[2]int{row, i}], figure)
+			}
+		}
+	}
+	for row, c := range overloadCases {
+		line := []string{c.name, fmt.Sprintf("%.1f", median(rounds[[2]int{row, 0}]))}
+		for i := 1; i < len(r.Columns)-1; i++ {
+			line = append(line, fmt.Sprintf("%.0f", median(rounds[[2]int{row, i}])))
+		}
+		r.Rows = append(r.Rows, line)
+	}
+	return r, nil
 }
 
-// limitCPU moves a server into a new control group that is limited to a tenth of a core.
-func (p *process) limitCPU() (group string, err error) {
-	parent, file, quota := "/sys/fs/cgroup/cpu", "cpu.cfs_quota_us", "10000"
-	if _, err := os.Stat(parent); err != nil {
-		parent, file, quota = "/sys/fs/cgroup", "cpu.max", "10000 100000"
+// writeCrowdFiles writes the origin's files.
+func (s *suite) writeCrowdFiles() error {
+	noise := make([]byte, 110e3)
+	rand.Read(noise)
+	err := os.MkdirAll(s.dir+"/www", 0o755)
+	for path, size := range map[string]int{"/1kB": 1e3, crowdPage: 30e3, crowdPart: 110e3} {
+		err = errors.Join(err, os.WriteFile(s.dir+"/www"+path, noise[:size], 0o600))
 	}
-	if group, err = os.MkdirTemp(parent, "edge-bench-"); err != nil {
-		return "", fmt.Errorf("a CPU limit is %w (it needs root): %w", errUnavailable, err)
+	return err
+}
+
+// measureRush returns the figures of one row, from a new link and a new server.
+func (s *suite) measureRush(ctx context.Context, c *overloadCase) (figures []float64, err error) {
+	l, err := link.New(overloadLink)
+	if err != nil {
+		return nil, err
+	}
+	defer l.Close()
+	var group controlGroup
+	defer func() { group.remove() }()
+	defer s.stopProcessesFrom(len(s.processes))
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	srv, err := s.startRushedServer(ctx, l, c.server)
+	if err != nil {
+		return nil, err
+	}
+	if group, err = srv.limitCPU(); err != nil {
+		return nil, err
+	}
+	capacity, err := (&crowd{host: &l.Near, dial: c.capacityDialer}).capacity(ctx, capacityVisitors, capacityTime)
+	if err != nil {
+		return nil, err
+	}
+	figures = []float64{capacity}
+	for _, load := range overloadLoads {
+		shares, err := s.measurePeak(ctx, &crowd{host: &l.Near, dial: c.peakDialer}, capacity, load)
+		if err != nil {
+			return nil, err
+		}
+		figures = append(figures, shares...)
+	}
+	fmt.Printf("overload %s: %.1f\n", c.name, figures)
+	return figures, ctx.Err()
+}
+
+// startRushedServer starts an origin and a server with one thread on the far host, and fills the server's cache.
+func (s *suite) startRushedServer(ctx context.Context, l *link.Link, name string) (*process, error) {
+	err := errors.Join(l.Near.Do(tuneTCP), l.Far.Do(tuneTCP), s.startFarOrigin(ctx, &l.Far))
+	if err != nil {
+		return nil, err
+	}
+	if name == viaNginx {
+		err = s.startNginxOn(ctx, &l.Far, nginxCacheServerBlock, "443")
+	} else {
+		settings := strings.NewReplacer("{origin}", `url: "http://127.0.0.1:8080"`, "{site}", "cache", "{http3}", "true")
+		err = s.startOn(ctx, &l.Far, "443", 1, settings.Replace(networkEdgeConfig), "env", "GOMAXPROCS=1 "+s.edgePath+" serve --config {dir}/config")
+	}
+	if err != nil {
+		return nil, err
+	}
+	local := &crowd{host: &l.Far, dial: dialHTTP2}
+	return s.processes[len(s.processes)-1], errors.Join(local.visit(ctx, nil), local.visit(ctx, nil))
+}
+
+// measurePeak returns the percent of the capacity that is served within quickVisit, and within the visitors' patience.
+func (s *suite) measurePeak(ctx context.Context, c *crowd, capacity, load float64) ([]float64, error) {
+	peak := peakTime
+	if s.short {
+		peak /= 4
+	}
+	attempts, lag := c.arrive(ctx, phase{capacity / 2, calmTime}, phase{load * capacity, peak}, phase{capacity / 2, patience})
+	if lag > visitLagMax && !s.short {
+		return nil, fmt.Errorf("a visit began %v late: the machine is too busy", lag)
+	}
+	var shares []float64
+	for _, within := range []time.Duration{quickVisit, patience} {
+		served := countServed(attempts, calmTime+peak/2, calmTime+peak, within)
+		shares = append(shares, 100*float64(served)/(peak/2).Seconds()/capacity)
+	}
+	return shares, nil
+}
+
+// limitCPU moves a server into a new control group with cpuQuota. The caller removes the group, also after an error.
+func (p *process) limitCPU() (controlGroup, error) {
+	quota, period := cpuQuota.Microseconds(), cpuPeriod.Microseconds()
+	parent := filepath.Join(cgroupRoot, "cpu")
+	settings := [][2]string{{"cpu.cfs_period_us", fmt.Sprint(period)}, {"cpu.cfs_quota_us", fmt.Sprint(quota)}}
+	if _, err := os.Stat(parent); err != nil {
+		parent = cgroupRoot
+		settings = [][2]string{{"cpu.max", fmt.Sprint(quota, period)}}
+	}
+	dir, err := os.MkdirTemp(parent, "edge-bench-")
+	if err != nil {
+		return nil, fmt.Errorf("a CPU limit is %w (it needs root): %w", errUnavailable, err)
 	}
 	pids, err := p.pids()
-	err = errors.Join(err, os.WriteFile(filepath.Join(group, file), []byte(quota), 0o644))
 	for _, pid := range pids {
-		err = errors.Join(err, os.WriteFile(filepath.Join(group, "cgroup.procs"), []byte(strconv.Itoa(pid)), 0o644))
+		settings = append(settings, [2]string{"cgroup.procs", strconv.Itoa(pid)})
 	}
-	return group, err
-}
-
-// connectionCapacity returns the connections per second that the server completes when 32 clients each
-// connect in a loop.
-func connectionCapacity(ctx context.Context, srv *server) (float64, error) {
-	if err := visitOnce(ctx, srv); err != nil {
-		return 0, err
+	for _, setting := range settings {
+		err = errors.Join(err, os.WriteFile(filepath.Join(dir, setting[0]), []byte(setting[1]), 0o644))
 	}
-	cost, err := srv.measureCost(func() (int64, error) {
-		var clients loopGroup
-		stop := time.Now().Add(3 * time.Second)
-		for range 32 {
-			clients.run(func() (n int64, err error) {
-				for ; err == nil && time.Now().Before(stop); n++ {
-					err = visitOnce(ctx, srv)
-				}
-				return n, err
-			})
-		}
-		return clients.wait()
-	})
-	return cost.Rate, err
-}
-
-// measureGoodput starts rate clients per second, and returns how many per second were served within
-// overloadTimeout.
-func measureGoodput(ctx context.Context, srv *server, rate float64) float64 {
-	var clients sync.WaitGroup
-	var served atomic.Int64
-	began := time.Now()
-	for at := time.Duration(0); at < overloadWarmup+overloadWindow && ctx.Err() == nil; at += time.Duration(float64(time.Second) / rate) {
-		<-time.After(at - time.Since(began))
-		counted := at >= overloadWarmup
-		clients.Go(func() {
-			if visitOnce(ctx, srv) == nil && counted {
-				served.Add(1)
-			}
-		})
-	}
-	clients.Wait()
-	return float64(served.Load()) / overloadWindow.Seconds()
-}
-
-// visitOnce requests 1 kB over a new connection.
-func visitOnce(ctx context.Context, srv *server) error {
-	ctx, cancel := context.WithTimeout(ctx, overloadTimeout)
-	defer cancel()
-	secure := &tls.Config{InsecureSkipVerify: true, CurvePreferences: []tls.CurveID{tls.X25519}}
-	transport := &http.Transport{DisableKeepAlives: true, DialTLSContext: func(_ context.Context, network, address string) (net.Conn, error) {
-		return (&tls.Dialer{Config: secure}).DialContext(ctx, network, address) // the request's context also cancels the dial
-	}}
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+srv.tlsAddr+"/video/1kB.bin", nil)
-	if err != nil {
-		return err
-	}
-	resp, err := transport.RoundTrip(req)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	if n, err := io.Copy(io.Discard, resp.Body); err != nil || n != 1000 || resp.StatusCode != http.StatusOK {
-		return errors.Join(err, fmt.Errorf("%s: %s with %d bytes", srv.name, resp.Status, n))
-	}
-	return nil
+	return controlGroup{dir}, err
 }

@@ -78,7 +78,7 @@ func allBenchmarkTopics(s *suite) []*benchmarkTopic {
 			},
 		},
 		{name: "burst", title: "Many new connections at once", extraServers: fresh, customMeasure: measureBurst},
-		overloadTopic(s),
+		{name: "overload", title: "A rush of visitors", note: overloadNote, customMeasure: measureOverload},
 		{name: "failover", title: "Origins that fail", note: failoverNote, customMeasure: measureFailover},
 		{name: "live", title: "A live stream", customMeasure: measureLive},
 		{name: "latency", title: "Latency of hits", note: latencyNote, extraServers: fresh, customMeasure: measureLatency},
