@@ -10,16 +10,18 @@ import (
 )
 
 // TestHitAllocatesNothing checks that the engine does not allocate between decoding a request and
-// encoding the hit. quic-go's allocations per stream are not measured. The test is not built with the
+// scheduling the hit. quic-go's allocations per stream are not measured. The test is not built with the
 // race detector, under which sync.Pool drops items.
 func TestHitAllocatesNothing(t *testing.T) {
 	e := start(t, setup{altSvc: `h3=":443"`})
-	newRawConn(t, e.dial()).sendRequest(headersFrame(getFields("/1000")...)).response()
+	client := newRawConn(t, e.dial())
+	client.sendRequest(headersFrame(getFields("/1000")...)).response()
 	block := appendFields([]byte{0, 0}, getFields("/1000", browserFields...))
 	var c *conn
 	e.gate.Connections.Each(func(s gate.Conn) { c = s.(*conn) })
 	limits := c.limits()
 	r := &request{conn: c, input: input{sectionLen: -1, readErr: io.EOF}}
+	r.stream = client.open().Stream // any stream can take a priority
 	if n := testing.AllocsPerRun(200, func() {
 		r.out, r.holdsCacheHit, r.uncopiedBody, r.copiedBodyBytes = r.out[:0], false, nil, 0
 		if err := r.parseHeader(block, limits); err != nil {
@@ -30,6 +32,7 @@ func TestHitAllocatesNothing(t *testing.T) {
 			t.Fatal("no hit")
 		}
 		r.encodeResponse()
+		r.applyPriority()
 		r.x.Hit.Release()
 		r.x.End()
 	}); n != 0 {

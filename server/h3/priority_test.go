@@ -170,6 +170,33 @@ func TestWaitingForItsTurnIsNoStall(t *testing.T) {
 	}
 }
 
+// A response that the client has paused gets its share too, but keep-alives are too little to hold it.
+func TestPausedResponseIsResetWhenItsConnectionIsQuiet(t *testing.T) {
+	const stall = 2 * time.Second
+	runInSynctest(t, func(t *testing.T, n *network) {
+		handler := func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(bodyOfSize(100_000)) }
+		e := start(t, setup{network: n, limits: gate.Limits{StallTimeout: stall}, handler: handler})
+		c := newRawConn(t, e.dial(func(q *quic.Config) {
+			q.InitialStreamReceiveWindow, q.MaxStreamReceiveWindow = 16<<10, 16<<10
+			q.KeepAlivePeriod = time.Second
+		}))
+		paused := c.sendWithPriority("/h/", "u=3, i")
+		for range 6 {
+			c.sendWithPriority("/h/", "u=3, i").response()
+			time.Sleep(stall / 2)
+		}
+		stalled := &e.gate.Stats().Stalled
+		if got := stalled.Load(); got != 0 {
+			t.Errorf("%d responses stalled on a busy connection, want none", got)
+		}
+		time.Sleep(2 * stall)
+		_, err := io.Copy(io.Discard, paused.in)
+		if err == nil || stalled.Load() != 1 {
+			t.Errorf("the response ended with %v and %d stalled, want a reset and 1", err, stalled.Load())
+		}
+	})
+}
+
 // withSmallConnectionWindow makes a connection's streams compete.
 func withSmallConnectionWindow(q *quic.Config) {
 	q.InitialConnectionReceiveWindow, q.MaxConnectionReceiveWindow = 16<<10, 16<<10
