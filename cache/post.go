@@ -28,7 +28,8 @@ func (x *exchange) beginPost() *fill {
 // through the result and calls commitIfComplete.
 func (f *fill) storePost(resp *http.Response, got *policy.Received) *storingBody {
 	c, r := f.cache, f.request
-	if f.superseded.Load() || !representsTarget(c, r, got) {
+	belowFloor := f.order < c.purges.SweptOrder() // the store would refuse it after Cache-Status is sent
+	if f.superseded.Load() || belowFloor || !representsTarget(c, r, got) {
 		return nil
 	}
 	_, withinLimits := policy.Groups(got.Fields, r.Route.Groups)
