@@ -119,7 +119,7 @@ func (c *Cache) applyInvalidation(v Invalidation) {
 		return
 	}
 	hash := c.invalidationHash(v)
-	if v.Kind == InvalidateURL && !c.storedOrInFlight(v.Name, hash, nil) {
+	if v.Kind == InvalidateURL && c.ensureAbsent(v.Name, hash, nil) {
 		return
 	}
 	c.stats.Invalidated.Add(1)

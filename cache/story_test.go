@@ -103,6 +103,8 @@ type fixture struct {
 	keyRules  route.KeyRules // the active key rules
 	// storeWrappers decorate the store.
 	storeWrappers []func(Store) Store
+	// duringDecode is called once, when the store next decodes a header.
+	duringDecode func()
 }
 
 func newFixture(t *testing.T, host route.Host, disk bool, wrap ...func(Store) Store) *fixture {
@@ -151,7 +153,11 @@ func (b *fixture) applyHostConfig(host route.Host) error {
 // open creates the cache and its store, and runs them until close is called.
 func (b *fixture) open(disk store.DiskConfig) {
 	t := b.t
-	cfg := store.Config{Memory: store.MemoryConfig{Bytes: 64 << 20}, Prepare: Prepare}
+	prepare := func(meta *store.Meta) (any, int64, error) {
+		callOnce(&b.duringDecode)
+		return Prepare(meta)
+	}
+	cfg := store.Config{Memory: store.MemoryConfig{Bytes: 64 << 20}, Prepare: prepare}
 	if disk.Path != "" {
 		cfg.Disk = []store.DiskConfig{disk}
 	}
