@@ -59,7 +59,7 @@ func TestStoreIsToldToKeepAResponseThroughItsStaleWindows(t *testing.T) {
 		withFixture(t, func(t *testing.T, b *fixture) {
 			b.setOrigin(scriptedResponse([]byte("200\nCache-Control: max-age=60, " + directives + "\n\npage")))
 			b.getFile()
-			stored := b.cache.current(b.storeKeyOfFile())
+			stored, _ := b.cache.current(b.storeKeyOfFile())
 			if stored == nil {
 				t.Fatalf("%s: want a stored response", directives)
 			}

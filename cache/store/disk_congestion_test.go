@@ -114,11 +114,13 @@ func TestCongestedDiskUsesOnlyWhatIsInMemory(t *testing.T) {
 		lookUpSteadily(b, 1, 0)
 		fs.inject(nil) // only the first read stays blocked
 
-		if found := b.Peek(cold); len(found) > 0 {
-			found[0].Close()
-			t.Error("Peek read a head from the disk, want a refusal")
+		if found, unreadable := b.Peek(cold); len(found) > 0 || !unreadable {
+			t.Fatalf("Peek found %d objects, unreadable: %t; want a refusal", len(found), unreadable)
 		}
-		found := b.Peek(withCachedHead) // a withdrawal must find the response that was served
+		if _, unreadable := b.Peek(b.Hasher().Key("absent")); unreadable {
+			t.Error("Peek calls an absent object unreadable")
+		}
+		found, _ := b.Peek(withCachedHead) // a withdrawal must find the response that was served
 		if len(found) == 0 {
 			t.Fatal("Peek refused a cached head, want it found")
 		}

@@ -1,17 +1,22 @@
 package store
 
+import "errors"
+
 // Peek returns the object under key from each tier that has it, memory first. It does not count as a
-// request, so it affects neither admission nor eviction. The caller must close each result.
-func (t *Tiered) Peek(key Key) (found []*Stored) {
+// request, so it affects neither admission nor eviction. The caller must close each result. unreadable
+// reports that the disk may have the object, but is too slow or has failed.
+func (t *Tiered) Peek(key Key) (found []*Stored, unreadable bool) {
 	if o, s := t.memory.index.acquire(key); o != nil {
 		found = append(found, &s)
 	}
-	if t.disk != nil && !t.disk.closed.Load() {
-		if s, err := t.disk.peek(key); err == nil {
-			found = append(found, s)
-		}
+	if t.disk == nil || t.disk.closed.Load() {
+		return found, false
 	}
-	return found
+	s, err := t.disk.peek(key)
+	if err != nil {
+		return found, errors.Is(err, ErrBroken)
+	}
+	return append(found, s), false
 }
 
 // peek is refused by a congested directory like a lookup. The miss that follows a refusal peeks before it stores its
