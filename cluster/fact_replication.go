@@ -24,6 +24,7 @@ import (
 	"sync"
 	"time"
 
+	"edgecdn/internal/diskwait"
 	"edgecdn/internal/durable"
 )
 
@@ -53,7 +54,8 @@ type Facts struct {
 	dirty           bool
 	changedKinds    map[FactKind]bool // kinds whose watchers have yet to be called
 	syncStateByPeer map[string]*syncState
-	saveMu          sync.Mutex // serialises writes to the file; locked before mu
+	saveMu          sync.Mutex       // serialises writes to the file; locked before mu
+	writes          *diskwait.Writes // may be nil; guarded by saveMu
 }
 
 type factID struct {
@@ -348,6 +350,13 @@ func (f *Facts) expire(now time.Time) {
 	}
 }
 
+// TrackWrites makes w track the writes to the file from now on.
+func (f *Facts) TrackWrites(w *diskwait.Writes) {
+	f.saveMu.Lock()
+	defer f.saveMu.Unlock()
+	f.writes = w
+}
+
 // save writes the file if something has changed.
 func (f *Facts) save() error {
 	f.saveMu.Lock()
@@ -364,6 +373,8 @@ func (f *Facts) save() error {
 	}
 	f.mu.Unlock()
 	sum := sha256.Sum256(b)
+	end := f.writes.Begin(int64(len(b)))
+	defer end()
 	if err := durable.WriteFile(f.path, append(b, sum[:]...), 0o600); err != nil {
 		f.mu.Lock()
 		f.dirty = true

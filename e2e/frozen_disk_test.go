@@ -19,7 +19,7 @@ func (d loopDevice) freeze(t *testing.T) (thaw func()) {
 	return thaw
 }
 
-// A purge or a publish that waits for a frozen disk raises a problem, which ends with the wait.
+// A command that waits for a frozen disk raises a problem, which ends with the wait.
 func TestFrozenDataDirectoryIsReported(t *testing.T) {
 	full(t)
 	t.Parallel()
@@ -44,6 +44,8 @@ hosts: [{names: [www.example.com], origin: published}]
 	for _, args := range [][]string{
 		n.publishArgs(siteDir(t, "index.html", "second")),
 		{"purge", "--data", n.dataDir, "http://www.example.com/"},
+		{"reload", "--data", n.dataDir},
+		{"block", "--data", n.dataDir, "192.0.2.7", "--for", "1h"},
 	} {
 		thaw := disk.freeze(t)
 		command := start(t, n.program, args...)

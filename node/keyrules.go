@@ -16,6 +16,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"edgecdn/internal/diskwait"
 	"edgecdn/internal/durable"
 	"edgecdn/purge"
 	"edgecdn/request/route"
@@ -36,6 +37,7 @@ type keyRules struct {
 	purgeLogIncarnation string // of the purge log; the store is emptied when it changes
 	fileContents        []byte // the file's current contents
 	rules               route.KeyRules
+	writes              *diskwait.Writes // may be nil
 	// previousHosts has the names of each host when the node last ran.
 	previousHosts [][]string
 }
@@ -181,6 +183,8 @@ func (k *keyRules) updateWith(hosts []route.Host, table *route.Table, order uint
 }
 
 func (k *keyRules) save(text []byte) error {
+	end := k.writes.Begin(int64(len(text)))
+	defer end()
 	if !bytes.Equal(text, k.fileContents) {
 		if err := durable.WriteFile(k.path, text, 0o600); err != nil {
 			return err

@@ -24,6 +24,7 @@ func (n *node) openOperations(cfg *config.Config) {
 	} else if n.facts, err = cluster.OpenLocalFacts(cfg.Node, filepath.Join(cfg.Data, "facts")); err != nil {
 		n.log.Error("cannot read the saved temporary measures: order them again", "err", err)
 	}
+	n.facts.TrackWrites(&n.dataWrites)
 	n.measures = measure.Open(n.facts)
 	n.notifier = notify.New(cfg.Node, n.view, n.facts, n.log)
 	n.notifier.Apply(cfg.Notify)
