@@ -19,3 +19,7 @@ func (h quieterHandler) Handle(ctx context.Context, r slog.Record) error {
 	r.Level -= logLevelStep
 	return h.Handler.Handle(ctx, r)
 }
+
+func (h quieterHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return quieterHandler{h.Handler.WithAttrs(attrs)}
+}
