@@ -30,6 +30,8 @@ var (
 	errNoAnswer    = errors.New("the application neither approves nor refuses")
 )
 
+func isUnapproved(err error) bool { return errors.Is(err, errRefused) || errors.Is(err, errNoAnswer) }
+
 // answer is the result of a question: nil for an approval.
 type answer struct {
 	err error

@@ -25,7 +25,7 @@ const (
 type customers struct {
 	count int // those with a certificate
 	// failedRenewals counts the certificates whose first attempt at a renewal has failed, on any node, since a
-	// renewal succeeded. lastFailed is the latest of them.
+	// renewal succeeded. Names that have moved away do not count. lastFailed is the latest of them.
 	failedRenewals int
 	lastFailed     *record
 	lastError      string
@@ -120,6 +120,16 @@ func (m *Manager) putRecord(r *record) (kept bool, err error) {
 	return true, nil
 }
 
+// hasMovedAway reports whether an attempt for a name on demand failed because its DNS points elsewhere. A mismatch
+// alone does not show that: behind NAT every name has one, and a wrong Ask.Path would never be reported.
+func (o *order) hasMovedAway(err error, validations *failedValidations) bool {
+	_, caIsUnavailable := errors.AsType[unavailableError](err)
+	if !o.isOnDemand(o.name) || caIsUnavailable || isUnapproved(err) {
+		return false
+	}
+	return validations != nil && validations.DNSMismatch != ""
+}
+
 // noteFailureLocked is called with each new failure of a name on demand.
 func (m *Manager) noteFailureLocked(s *settings, j *job, f *failure) {
 	if time.Now().Before(f.Next) { // a claim can bring an old failure
@@ -127,6 +137,12 @@ func (m *Manager) noteFailureLocked(s *settings, j *job, f *failure) {
 	}
 	served := m.recordOnDemand(s, f.Name)
 	if served == nil {
+		return
+	}
+	if f.MovedAway {
+		j.movedAway = served.revision
+	}
+	if j.movedAway == served.revision { // also if the application has deleted the customer since
 		return
 	}
 	m.customers.lastError = f.Name + ": " + f.Message
@@ -138,7 +154,7 @@ func (m *Manager) noteFailureLocked(s *settings, j *job, f *failure) {
 }
 
 // DemandFault returns why certificates on demand need the operator, or nil. The failure of one customer among
-// others is no fault.
+// others is no fault, nor is any number of names that have moved away.
 func (m *Manager) DemandFault() error {
 	s := m.settings.Load()
 	if s.Ask == nil {
@@ -167,7 +183,9 @@ func (m *Manager) allRenewalsFailLocked(s *settings) (fail bool) {
 		if j.lastFailure(s, m.store.get(k)) == nil {
 			return false
 		}
-		fail = true
+		if j.movedAway != revisionOf(m.recordOnDemand(s, k.Name)) {
+			fail = true
+		}
 	}
 	return fail
 }

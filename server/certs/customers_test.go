@@ -120,12 +120,9 @@ func TestCustomersWhoMovedAwayAreNoFault(t *testing.T) {
 		count = 120
 	}
 	simulate(t, func(t *testing.T, w *testCluster) {
-		w.setNameError(func(name string) error {
-			if strings.HasSuffix(name, "7.example.test") {
-				return errors.New("it points elsewhere")
-			}
-			return nil
-		})
+		w.movedSuffix = "7.example.test"
+		w.lookupsFail = true // so each of these failures counts
+		w.pointDNSAt("it points elsewhere")
 		data := t.TempDir()
 		n := w.startIn(data, "", onDemand())
 		addCustomers(numberedNames(count), n)
@@ -146,6 +143,56 @@ func TestCustomersWhoMovedAwayAreNoFault(t *testing.T) {
 		}
 		equal(t, "each is tried again", len(w.loggedAttempts())-before >= count/10, true)
 	})
+}
+
+// A customer may be the only one, or have many names that are due together.
+func TestEveryNameMayMoveAway(t *testing.T) {
+	for _, count := range []int{1, failedRenewalsMax + 2} {
+		simulate(t, func(t *testing.T, w *testCluster) {
+			nodes := w.startOnDemand("ab")
+			w.pointDNSAt("it points elsewhere")
+			names := numberedNames(count)
+			addCustomers(names, nodes...)
+			for second := 0; second < 40*60; second += 10 {
+				if second == 16*60 {
+					equal(t, "the last name was tried", len(w.ordersFor(names[count-1])) > 0, true)
+					w.app.set(0, names...) // the application deletes the customer afterwards
+				}
+				advance(10 * time.Second)
+				wantFault(t, "", nodes...)
+			}
+		})
+	}
+}
+
+func TestOperatorsFaultIsReportedBesideANameThatMovedAway(t *testing.T) {
+	faults := map[string]func(w *testCluster){
+		"a refusal": func(w *testCluster) { w.app.set(http.StatusNotFound) },
+		"a refusal behind NAT, where all names seem to point elsewhere": func(w *testCluster) {
+			w.app.set(http.StatusNotFound)
+			w.mu.Lock()
+			defer w.mu.Unlock()
+			w.movedSuffix = ""
+		},
+		"a failure at the CA": func(w *testCluster) {
+			w.setNameError(func(string) error { return errors.New("the account is blocked") })
+		},
+	}
+	for name, begin := range faults {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T, w *testCluster) {
+				w.movedSuffix = customer
+				w.pointDNSAt("it points elsewhere")
+				nodes := w.startOnDemand("ab")
+				addCustomers(numberedNames(2), nodes...)
+				advance(5 * time.Minute)
+				wantFault(t, "", nodes...)
+				begin(w)
+				advance(5 * time.Minute)
+				wantFault(t, "all renewals fail, such as www1.", nodes...)
+			})
+		})
+	}
 }
 
 func TestWrongPathIsOneFault(t *testing.T) {

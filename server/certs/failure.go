@@ -33,6 +33,8 @@ type failure struct {
 	Next     time.Time `json:"next"`
 	// RetryAfter comes from the CA's Retry-After header. Operators cannot override it.
 	RetryAfter time.Time `json:"retry_after,omitzero"`
+	// MovedAway means that a name on demand was approved, failed its validation, and points elsewhere.
+	MovedAway bool `json:"moved_away,omitempty"`
 }
 
 // unavailableError means that the CA is unreachable, failing or rate limiting.
@@ -45,7 +47,7 @@ func (e unavailableError) Unwrap() error { return e.error }
 
 func newFailure(o *order, previous *failure, served *record, err error) *failure {
 	f := &failure{key: o.recordKey(o.name), Replaces: revisionOf(o.currentCert), Method: o.orderMethodHash, Attempts: previous.attempts() + 1, Message: err.Error()}
-	if errors.Is(err, errRefused) || errors.Is(err, errNoAnswer) {
+	if isUnapproved(err) {
 		f.Method = o.askHash
 	}
 	if limited, ok := errors.AsType[unavailableError](err); ok {

@@ -13,6 +13,7 @@ import (
 	"errors"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -103,6 +104,7 @@ type testCluster struct {
 	// lookupsFail is set.
 	foreignDNSTarget string
 	lookupsFail      bool
+	movedSuffix      string // if set, foreignDNSTarget applies only to the names that end with it
 }
 
 func simulate(t *testing.T, test func(*testing.T, *testCluster)) {
@@ -209,7 +211,7 @@ func (n *simNode) issue(ctx context.Context, o *order) (*record, error) {
 	n.testCluster.mu.Lock()
 	n.testCluster.attempts = append(n.testCluster.attempts, loggedAttempt{n.name, o.name, o.account.Sum, time.Now()})
 	refuse, nameError := n.testCluster.orderError, n.testCluster.nameError
-	if n.testCluster.foreignDNSTarget != "" {
+	if n.testCluster.foreignDNSTarget != "" && strings.HasSuffix(o.name, n.testCluster.movedSuffix) {
 		o.failedValidations, refuse = validationsPerOrder, refuseAll
 	}
 	n.testCluster.mu.Unlock()
@@ -228,10 +230,10 @@ func (n *simNode) issue(ctx context.Context, o *order) (*record, error) {
 	return o.issuedRecord("", joinLines(selfSigned(o.name, time.Now().Truncate(time.Minute), time.Hour)))
 }
 
-func (n *simNode) dnsMismatch(context.Context, *order) string {
+func (n *simNode) dnsMismatch(_ context.Context, o *order) string {
 	n.testCluster.mu.Lock()
 	defer n.testCluster.mu.Unlock()
-	if n.testCluster.lookupsFail {
+	if n.testCluster.lookupsFail || !strings.HasSuffix(o.name, n.testCluster.movedSuffix) {
 		return ""
 	}
 	return n.testCluster.foreignDNSTarget

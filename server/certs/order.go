@@ -161,6 +161,7 @@ func (m *Manager) failOrder(ctx context.Context, o *order, err error) error {
 	if !o.isUrgent() {
 		f.Next = laterTime(f.Next, validations.timeWhenAtMost(autoValidationsMax)) // older releases only read Next
 	}
+	f.MovedAway = o.hasMovedAway(err, validations)
 	m.stats.Failures.Add(1)
 	m.recordFailure(f)
 	level := slog.LevelError

@@ -32,6 +32,8 @@ type job struct {
 	revisionToRevoke revision
 	// failedRenewal is the certificate on demand whose first attempt at a renewal is past.
 	failedRenewal revision
+	// movedAway is the certificate on demand whose renewal has found that the name points elsewhere.
+	movedAway revision
 }
 
 // lastFailure returns the failure that still applies, or nil. Its times follow steps of the wall clock, so the
