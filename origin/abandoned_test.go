@@ -3,6 +3,7 @@ package origin
 import (
 	"context"
 	"errors"
+	"io"
 	"net/http"
 	"testing"
 	"testing/synctest"
@@ -47,6 +48,67 @@ func TestWhichRequestsAreAbandoned(t *testing.T) {
 			c.acceptsEvents = tt.events
 			synctest.Wait()
 			want(t, name, c.wasAbandoned(&attempt{elapsed: waited}), tt.want)
+		})
+	}
+}
+
+// Each call reaches its deadline after a second.
+func TestCallThatWaitedForItsClientIsNotAbandoned(t *testing.T) {
+	for name, tt := range map[string]struct {
+		bodyEnds time.Duration
+		unread   bool // as during a dial
+		expect   bool
+		want     bool
+	}{
+		"the message came at once":       {bodyEnds: time.Millisecond, want: true},
+		"edge had no connection":         {unread: true, want: true},
+		"it came at the last moment":     {bodyEnds: 990 * time.Millisecond},
+		"it is held back":                {bodyEnds: time.Minute},
+		"edge waited for a 100 Continue": {unread: true, expect: true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			source, client := io.Pipe()
+			defer client.Close()
+			defer time.AfterFunc(tt.bodyEnds, func() { client.Close() }).Stop()
+			c := &call{body: &replayBody{source: source}}
+			c.Request = new(http.Request).WithContext(ctx)
+			c.isGRPC = true
+			if tt.expect {
+				c.Fields = []Field{{"expect", "100-continue"}}
+			}
+			sent := &attempt{start: time.Now(), elapsed: time.Second}
+			if !tt.unread {
+				go io.Copy(io.Discard, c.body.reader())
+			}
+			<-ctx.Done()
+			want(t, name, c.wasAbandoned(sent), tt.want)
+		})
+	}
+}
+
+// Each call has waited for a second.
+func TestWhichCallsExpiredAtTheEndpoint(t *testing.T) {
+	for name, tt := range map[string]struct {
+		status string
+		left   time.Duration // until the deadline
+		want   bool
+	}{
+		"DEADLINE_EXCEEDED at the deadline": {status: "4", want: true},
+		"just before it":                    {status: "4", left: time.Millisecond, want: true},
+		"long before it":                    {status: "4", left: time.Second},
+		"another status":                    {status: "5"},
+		"a header without a status":         {},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), tt.left)
+			defer cancel()
+			c := new(call)
+			c.Request = new(http.Request).WithContext(ctx)
+			c.isGRPC = true
+			resp := &http.Response{Header: http.Header{"Grpc-Status": {tt.status}}}
+			want(t, name, c.expiredAtEndpoint(&attempt{resp: resp, elapsed: time.Second}), tt.want)
 		})
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 )
 
 const (
@@ -40,6 +41,10 @@ type replayBody struct {
 	openReaders   int // readers that are not closed
 	noMoreReaders bool
 	closed        bool
+
+	waitMu    sync.Mutex
+	waiting   bool      // a reader is reading the source
+	waitEnded time.Time // when a reader last did
 }
 
 var (
@@ -83,6 +88,22 @@ func (b *replayBody) readAhead(ctx context.Context, length int64, originTotal *a
 		return nil
 	}
 	return b.err
+}
+
+// wasAwaitedAfter reports whether a reader has waited for the source at any time after t.
+func (b *replayBody) wasAwaitedAfter(t time.Time) bool {
+	b.waitMu.Lock()
+	defer b.waitMu.Unlock()
+	return b.waiting || b.waitEnded.After(t)
+}
+
+func (b *replayBody) setWaiting(waiting bool) {
+	b.waitMu.Lock()
+	defer b.waitMu.Unlock()
+	b.waiting = waiting
+	if !waiting {
+		b.waitEnded = time.Now()
+	}
 }
 
 // release subtracts this body's bytes from the origin's read-ahead total.
@@ -152,7 +173,9 @@ func (r *bodyReader) Read(p []byte) (int, error) {
 	case b.err != nil:
 		return 0, b.err
 	}
+	b.setWaiting(true)
 	n, err := b.source.Read(p)
+	b.setWaiting(false)
 	b.bytesRead += int64(n)
 	r.offset = b.bytesRead
 	b.err = err
