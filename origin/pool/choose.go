@@ -286,7 +286,9 @@ func (l *latency) decayedValue(now time.Time) time.Duration {
 }
 
 func (l *latency) observe(now time.Time, o Outcome) {
-	l.latest = o.Latency
+	if !o.Canceled || o.Latency > l.latest { // a client that leaves early does not show that the endpoint is quick
+		l.latest = o.Latency
+	}
 	old := l.decayedValue(now)
 	seen := o.Latency
 	if o.Failed {

@@ -114,3 +114,12 @@ func TestReplacementNeedsRoom(t *testing.T) {
 		})
 	}
 }
+
+func TestImpatientClientGivesASlowEndpointNoRoom(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newTestPool(t, staticConfig(1))
+		sendRequest(t, p, Hint{}, Outcome{Latency: 5 * time.Second, Status: 200})
+		abandon(t, p, Hint{}, 100*time.Millisecond)
+		want(t, "has room", p.endpoints[0].hasRoom(time.Now(), &p.cfg.Breaker, queueingLatency), false)
+	})
+}
