@@ -67,12 +67,23 @@ func TestHitFromOlderReleaseNeedsExplicitTTL(t *testing.T) {
 }
 
 func TestFileBehindACredentialHeaderIsNotShared(t *testing.T) {
-	_, requester, owner := startOwnerAndRequester(t, "", func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Vary", "Cookie")
-		r.Header.Set("Cookie", r.Header.Get("X-Api-Key"))
-		fileByCookie(w, r)
-	})
-	requester.expectBody("file k1", "X-Api-Key: k1")
-	requester.expectBody("file ")
-	owner.expectBody("file ")
+	for name, host := range map[string]string{
+		"application":          "",
+		"fallback of a bucket": `routes: [{path: /page, origin: bucket, fallback: {statuses: [404], origins: [o]}}]`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			_, requester, owner := startOwnerAndRequester(t, host, func(w http.ResponseWriter, r *http.Request) {
+				if r.Host == "bucket.test" {
+					http.NotFound(w, r)
+					return
+				}
+				w.Header().Set("Vary", "Cookie")
+				r.Header.Set("Cookie", r.Header.Get("X-Api-Key"))
+				fileByCookie(w, r)
+			})
+			requester.expectBody("file k1", "X-Api-Key: k1")
+			requester.expectBody("file ")
+			owner.expectBody("file ")
+		})
+	}
 }

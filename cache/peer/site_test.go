@@ -190,7 +190,7 @@ data: %q
 server: {http: ["127.0.0.1:0"]}
 store: {memory: {bytes: 256MiB}, disk: [{path: %q, bytes: 512MiB}]}
 cluster: {listen: "127.0.0.1:0", secrets: [a secret of this test], preset: wan}
-origins: {o: {url: %q}, impatient: {url: %[4]q, header_timeout: 1ms}}
+origins: {o: {url: %q}, impatient: {url: %[4]q, header_timeout: 1ms}, bucket: {url: %[4]q, host: bucket.test}}
 hosts: [{names: ["*"], origin: o, %s}]
 `, n.name, dir, dir+"/cache", n.site.originURL, host), func(string) (string, bool) { return "", false }))
 	n.table.Store(must(route.NewTable(cfg.Hosts)))
@@ -199,7 +199,7 @@ hosts: [{names: ["*"], origin: o, %s}]
 
 func configWith(timeout time.Duration) Config {
 	o := Origin{Shield: "shield", Timeout: time.Minute, HeaderTimeout: time.Minute}
-	return Config{Timeout: timeout, Origins: map[string]Origin{"o": o, "impatient": o}}
+	return Config{Timeout: timeout, Origins: map[string]Origin{"o": o, "impatient": o, "bucket": o}}
 }
 
 func (n *testNode) start(cfg *config.Config) {
@@ -210,7 +210,8 @@ func (n *testNode) start(cfg *config.Config) {
 	cfg.Store.Prepare, cfg.Cluster.Dir = cache.Prepare, must(os.MkdirTemp("", "cluster"))
 	n.Cluster, n.store = must(cluster.New(cfg.Cluster, cluster.Hooks{}, log)), must(store.Open(cfg.Store, log))
 	origins := must(origin.New(cfg.Origins, log))
-	n.proxy = proxy.New(proxy.Config{Name: n.name, Origin: origins, Unframed: origin.IsCloseDelimited})
+	isBucket := func(name string) bool { return name == "bucket" }
+	n.proxy = proxy.New(proxy.Config{Name: n.name, Origin: origins, Unframed: origin.IsCloseDelimited, ReadOnly: isBucket})
 	n.cache = cache.New(cache.Config{Store: n.store, Proxy: n.proxy, Match: n.match})
 	n.peers = New(configWith(time.Minute), Hooks{Cluster: n, Purges: n, Cache: n.cache, Match: n.match}, log)
 	n.cache.SetPeers(n.peers)
