@@ -13,7 +13,7 @@ import (
 
 // credentialSuffixes match names such as X-API-Key, Private-Token and X-Auth. "session" is missing on purpose:
 // video players and npm name one in every request, and would lose their collapsing.
-var credentialSuffixes = [...]string{"key", "token", "auth", "-authorization", "secret", "jwt"}
+var credentialSuffixes = [...]string{"key", "token", "auth", "authorization", "secret", "jwt"}
 
 // AppendCredentials appends the names of the headers that a shared fetch for r would carry, that may identify the
 // client, and that the key does not cover: "cookie", and those that look like credentials.
@@ -33,7 +33,7 @@ func AppendCredentials(names []string, r *message.Request) []string {
 func isCredentialName(name string) bool {
 	for _, suffix := range credentialSuffixes {
 		if strings.HasSuffix(name, suffix) {
-			return !message.IsHopByHop(name)
+			return name != "authorization" && !message.IsHopByHop(name)
 		}
 	}
 	return false
