@@ -18,6 +18,7 @@ func TestMethodOverrideReachesTheOriginWithAPOST(t *testing.T) {
 	s.expect("a.test", overriddenPOST+sawOverride,
 		"POST /post | X-HTTP-Method: put | X-Method-Override: PUT > 200 | saw x-http-method: put | saw x-method-override: PUT",
 		"POST /post | X-HTTP-Method-Override: DELETE | X-HTTP-Method: TRACE > 200"+lostOverride,
+		"POST /post | X-HTTP-Method-Override: DELETE | X-HTTP-Method: PUT > 200"+lostOverride,
 		"POST /post | X-HTTP-Method-Override: GET, DELETE > 200"+lostOverride,
 		"POST /post | X_HTTP_Method_Override: DELETE | X-HTTP-Method: PUT > 200 | unseen x_http",
 		"PUT /post | X-HTTP-Method-Override: DELETE > 200"+lostOverride,

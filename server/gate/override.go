@@ -11,25 +11,30 @@ import (
 	"edgecdn/request/route"
 )
 
-// mayOverrideMethod reports whether the POST req has method overrides, none of which evades a restriction.
+// mayOverrideMethod reports whether the POST req has a method override that evades no restriction.
 // matched is its route before rules, and routeReq is what those were matched against.
 func mayOverrideMethod(req *message.Request, matched *route.Route, routeReq route.Request) bool {
 	checks := &req.Route.Credentials
 	if checks.Ask != nil || checks.Signature != nil { // both may depend on the method
 		return false
 	}
-	found := false
-	for _, f := range req.Fields {
+	routeReq.Method = namedMethod(req.Fields)
+	return routeReq.Method != "" && leadsTo(req.Route, matched, &routeReq)
+}
+
+// namedMethod returns the overridable method on which all overrides agree, or "".
+func namedMethod(fields []message.Field) (method string) {
+	for _, f := range fields {
 		if !message.IsMethodOverride(f.Name) {
 			continue
 		}
-		routeReq.Method = strings.ToUpper(f.Value)
-		if !isOverridable(routeReq.Method) || !leadsTo(req.Route, matched, &routeReq) {
-			return false
+		named := strings.ToUpper(f.Value)
+		if !isOverridable(named) || (method != "" && named != method) {
+			return ""
 		}
-		found = true
+		method = named
 	}
-	return found
+	return method
 }
 
 func isOverridable(method string) bool {
