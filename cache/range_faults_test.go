@@ -85,6 +85,38 @@ func TestCompressedRangesAreNeitherJoinedNorCut(t *testing.T) {
 	}
 }
 
+func TestStoredBodyIsCutOnlyIfItsCodingIsPartOfTheFile(t *testing.T) {
+	const offersRanges = "Accept-Ranges: bytes\n"
+	for _, test := range []struct {
+		name, header, acceptEncoding string
+		want                         int
+	}{
+		{"compressed by middleware", offersRanges + "Vary: Accept-Encoding\n", "gzip", 200},
+		{"compressed by nginx", "", "gzip", 200},
+		{"precompressed", offersRanges, "gzip", 206},
+		{"archive", "Content-Type: application/gzip\n", "identity", 206},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b, packed := newFixture(t, route.Host{}, false), string(compressWith("gzip", []byte("0123456789")))
+				b.setOrigin(scriptedResponse([]byte("200\nCache-Control: max-age=60\nContent-Encoding: gzip\n" + test.header + "\n" + packed)))
+				want := packed
+				if test.want == http.StatusPartialContent {
+					want = packed[2:5]
+				}
+				for _, when := range []string{"miss", "hit"} {
+					w := b.do(t.Context(), b.request("GET", "/file", message.Field{"range", "bytes=2-4"},
+						message.Field{"accept-encoding", test.acceptEncoding}))
+					synctest.Wait()
+					if w.status != test.want || w.body.String() != want {
+						t.Errorf("%s: status %d with %q, want %d with %q", when, w.status, w.body.String(), test.want, want)
+					}
+				}
+			})
+		})
+	}
+}
+
 func TestPrecompressedFileKeepsItsSlices(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, o := newRangeFixture(t, 3*sliceBytes, false)

@@ -16,7 +16,8 @@ func probeRangeFaults(_ dice, s *comboSite) {
 	a, b := memberA.with("Accept-Encoding", "gzip"), memberB.with("Accept-Encoding", "gzip")
 	for i, size := range []int{3000, 1_100_000} {
 		s.serve(comboResource{path: fmt.Sprint("/compressed/", i), size: size, respond: sendCompressed,
-			beforeProbes: sendInOrder(a.with("Range", "bytes=0-299"), b, a, guestC)})
+			beforeProbes: sendInOrder(a.with("Range", "bytes=0-299"), b, a, guestC,
+				a.with("Range", "bytes=0-299"), b.with("Range", "bytes=100-"))})
 	}
 	s.probe(comboResource{path: "/compressed/private", size: 3000, header: []string{"Cache-Control", "private"},
 		respond: sendCompressed}, a.with("Range", "bytes=100-"), b.with("Range", "bytes=0-299"), guestC)

@@ -145,3 +145,16 @@ func Test416IsNoHitFromOlderRelease(t *testing.T) {
 		t.Errorf("status %d, want the origin's 200", status)
 	}
 }
+
+func TestOwnerDoesNotCutACompressedBody(t *testing.T) {
+	s, requester, owner := startOwnerAndRequester(t, "", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Encoding", "gzip")
+		w.Header().Set("Vary", "Accept-Encoding")
+		w.Header().Set("ETag", `"1"`)
+		w.Write(make([]byte, 1<<20+1))
+	})
+	body := string(make([]byte, 1<<20+1))
+	owner.expectBody(body, "Accept-Encoding: gzip")
+	requester.expectBody(body, "Accept-Encoding: gzip", "Range: bytes=1-2")
+	s.expectFetches(1)
+}

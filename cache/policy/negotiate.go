@@ -42,12 +42,14 @@ type negotiation struct {
 	allowedCodings compress.Set
 	// Decompress is set if the client does not accept the stored coding.
 	Decompress bool
+	// ignoresRange is set if the client gets the whole body instead of a range of its compressed bytes.
+	ignoresRange bool
 }
 
 // Negotiate determines the codings in which p may be sent to r. size is the body size, or -1 if
 // unknown.
 func (c *Conditions) Negotiate(r *message.Request, p *Response, size int64) {
-	c.negotiation = negotiation{}
+	c.negotiation = negotiation{ignoresRange: c.mayMeanPlainRange(r, p)}
 	if !p.negotiable || r.PeerLevel != message.LevelClient || c.hasDirectives && parseDirectives(r.Fields, "cache-control").noTransform { // RFC 9111 5.2.1.6
 		return
 	}
@@ -59,6 +61,20 @@ func (c *Conditions) Negotiate(r *message.Request, p *Response, size int64) {
 	if size < 0 || size >= r.Route.CompressBytesMin && size <= compress.BodyMax {
 		c.allowedCodings = c.weights.Accepted() & compress.Set(r.Route.Codings)
 	}
+}
+
+// mayMeanPlainRange reports whether r has a range, and the origin may have compressed p only because r accepts
+// that. Such an origin counts the plain bytes or ignores the range, and a client cannot decode a part of p.
+func (c *Conditions) mayMeanPlainRange(r *message.Request, p *Response) bool {
+	if c.Range == "" || !p.negotiable || p.storedCoding&compress.Accepted(r.Fields) == 0 {
+		return false
+	}
+	if r.PeerLevel != message.LevelClient && c.HasOriginPreconditions() {
+		return false // another node continues its slices of p
+	}
+	unit, _ := p.field("accept-ranges")
+	variesByCoding := !p.addVary
+	return variesByCoding || !strings.EqualFold(unit, "bytes")
 }
 
 // mayRecode reports whether the body may be compressed or decompressed for the client.

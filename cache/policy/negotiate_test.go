@@ -24,6 +24,17 @@ func compressible(text string) *policy.Response {
 	return received(compressing, 200, text).FullResponse(compressing, 200, -1, false)
 }
 
+func TestAnotherNodeContinuesItsSlicesOfACompressedBody(t *testing.T) {
+	const text = `accept-encoding: gzip|range: bytes=5-|if-match: "1"`
+	p := compressible(`content-encoding: gzip|vary: accept-encoding|etag: "1"`)
+	for level, want := range map[message.Level]int{message.LevelClient: 200, message.LevelSite: 206} {
+		c, r := conditions(text), request(compressing, text)
+		r.PeerLevel = level
+		c.Negotiate(r, p, 10)
+		check(t, c.Select("GET", p, 10).Status, want, "the status at level %d", level)
+	}
+}
+
 func TestWhichResponsesAreCompressed(t *testing.T) {
 	least := compressing.CompressBytesMin
 	for size, want := range map[int64]bool{-1: true, 0: false, least - 1: false, least: true, compress.BodyMax: true, compress.BodyMax + 1: false} {
