@@ -70,3 +70,12 @@ func TestSpareHandlerDeclinesABypass(t *testing.T) {
 		b.wantFromSpare(0, http.MethodGet, "/")
 	})
 }
+
+func TestSpareHandlerOfARetiredCacheDeclines(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newFixture(t, route.Host{}, false)
+		b.origin.handlers["/"] = scriptedResponse([]byte("200\nX-Delay: 1s\nCache-Control: max-age=600\n\nbody"))
+		b.cache.Retire(func(Invalidation) {})
+		b.wantFromSpare(0, http.MethodGet, "/")
+	})
+}
