@@ -1,6 +1,7 @@
 package gate
 
 import (
+	"net/netip"
 	"testing"
 	"time"
 )
@@ -71,4 +72,22 @@ func TestHandshakeRateCountsAsLoad(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The limits are those in the guide to rushes.
+func TestOneNetworkAboveItsHandshakeRateAddsNoLoad(t *testing.T) {
+	simulateNode(t, 1, func(t *testing.T, n *simulatedNode) {
+		n.SetLimits(Limits{HandshakeRate: 10, HandshakeRatePerPrefix: 4})
+		for range 20 {
+			for range 50 {
+				admission, _ := n.Connections.Admit()
+				admission.AdmitClient(netip.MustParseAddr("192.0.2.1"))
+				admission.BeginHandshake(true)
+				admission.Release()
+			}
+			if load, _ := n.loadAfter(0, heartbeat); load != 0 {
+				t.Fatalf("the load is %d %%, want 0", load)
+			}
+		}
+	})
 }

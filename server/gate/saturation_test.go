@@ -210,8 +210,8 @@ func TestNobodyIsRefusedBelowCapacity(t *testing.T) {
 	})
 	t.Run("a pause of the process", func(t *testing.T) {
 		simulateNode(t, 1, func(t *testing.T, n *simulatedNode) {
-			n.queue = append(n.queue, func() { time.Sleep(400 * time.Millisecond) })
-			n.run(pageVisit, 0.5, 5*time.Second)
+			n.queue = append(n.queue, func() { time.Sleep(2 * time.Second) }) // leaves a second's work
+			n.run(pageVisit, 0.5, 10*time.Second)
 			wantNoFailures(t, n)
 		})
 	})
