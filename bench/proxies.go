@@ -24,6 +24,7 @@ func (s *suite) findProgram(name, versionFlag string) (program string, err error
 		}
 	}
 	out, _ := exec.Command(program, versionFlag).CombinedOutput() // wrk exits with an error after printing its version
+	name = filepath.Base(name)
 	s.versions[name] = name + " " + versionNumber.FindString(string(out))
 	return program, nil
 }

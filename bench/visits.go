@@ -21,7 +21,7 @@ const (
 		"Chromium finds HTTP/3 through an HTTPS record, and the HTTP/2 rows have `http3: false`. The time for DNS is not counted. " +
 		"In the CPU rows, Go clients on 4G links of their own each make one visit after another. " +
 		"The links are emulated, with a 100 ms queue: 4G 70 ms, 20 Mbit/s; lossy 100 ms, 20 Mbit/s, 1.5 %% loss; far 200 ms, 100 Mbit/s."
-	visitsNote = "Both servers of a row have BBR, the same kernel settings and an ECDSA certificate. " +
+	visitsNote = "Both servers of a row have the same kernel settings and an ECDSA certificate. All have BBR, except Caddy, which serves files with quic-go's Reno. " +
 		"edge's HTTP/3 starts with a window of 32 packets, which ngtcp2's example server has no option for. That server has one thread and no log. " +
 		"CPU omits the kernel's work outside the server's system calls. This flatters HTTP/2, whose acknowledgements the kernel handles. " +
 		"The rates show the load, not a server's capacity: clients and emulator take most of the machine."
@@ -29,6 +29,7 @@ const (
 	nginxVisitsServerBlock = `listen 443 ssl http2; access_log access.log combined buffer=64k flush=1s; open_file_cache max=1000;
 location / { proxy_pass https://origin; proxy_cache cache; }`
 	viaNgtcp2 = "ngtcp2"
+	viaCaddy  = "Caddy"
 	// visitsPerVisitor is how often each visitor of a crowd loads the page in one round.
 	visitsPerVisitor = 3
 )
@@ -43,6 +44,7 @@ type visitSetup struct {
 
 var (
 	overHTTP3       = visitSetup{"HTTP/3", viaNgtcp2, 3, 0}
+	besideCaddy     = visitSetup{"HTTP/3 beside Caddy", viaCaddy, 3, 0}
 	overHTTP2       = visitSetup{"HTTP/2", viaNginx, 2, 0}
 	withLargeWindow = visitSetup{"HTTP/2, initcwnd 32", viaNginx, 2, 32}
 )
@@ -58,11 +60,13 @@ type visitCase struct {
 }
 
 func visitCases(chromium *browser) (cases []visitCase) {
-	setups, times := []visitSetup{overHTTP3, overHTTP2, withLargeWindow}, []string{"ready", "loaded"}
+	crowdSetups := []visitSetup{overHTTP3, besideCaddy, overHTTP2}
+	setups := slices.Concat(crowdSetups, []visitSetup{withLargeWindow})
+	times := []string{"ready", "loaded"}
 	cases = []visitCase{{"4G", mobileLink, setups, times, chromium.load}, {"lossy", lossyLink, setups, times, chromium.load}, {"far", farLink, setups, times, chromium.load}}
 	for _, visitors := range []int{8, 64} {
 		crowd := func(ctx context.Context, w *site) ([]float64, error) { return w.measureCrowd(ctx, visitors) }
-		cases = append(cases, visitCase{fmt.Sprint(visitors, " visitors"), mobileLink, setups[:2], []string{"CPU", "visits/s"}, crowd})
+		cases = append(cases, visitCase{fmt.Sprint(visitors, " visitors"), mobileLink, crowdSetups, []string{"CPU", "visits/s"}, crowd})
 	}
 	return cases
 }
@@ -77,7 +81,8 @@ func measureVisits(ctx context.Context, s *suite, t *benchmarkTopic) (*result, e
 		return nil, err
 	}
 	r := s.newResult(t)
-	r.Text, r.Columns = fmt.Sprintf(visitsText, 1+len(assets), float64(size)/1e6), []string{"", viaEdge, viaNginx, viaNgtcp2, "ratio"}
+	r.Text = fmt.Sprintf(visitsText, 1+len(assets), float64(size)/1e6)
+	r.Columns = []string{"", viaEdge, viaNginx, viaNgtcp2, viaCaddy, "ratio"}
 	for _, c := range visitCases(chromium) {
 		rows := make([][][]string, len(c.figures))
 		for _, setup := range c.setups {
@@ -90,7 +95,7 @@ func measureVisits(ctx context.Context, s *suite, t *benchmarkTopic) (*result, e
 				if ours < 100 {
 					format = "%.1f"
 				}
-				row := []string{figure + ", " + c.name + ", " + setup.name, fmt.Sprintf(format, ours), "", "", fmt.Sprintf("%.2f", ours/theirs)}
+				row := []string{figure + ", " + c.name + ", " + setup.name, fmt.Sprintf(format, ours), "", "", "", fmt.Sprintf("%.2f", ours/theirs)}
 				row[slices.Index(r.Columns, setup.other)] = fmt.Sprintf(format, theirs)
 				rows[i] = append(rows[i], row)
 			}
@@ -160,6 +165,8 @@ func (s *suite) startSite(ctx context.Context, w *site) (err error) {
 		err = s.startNginxOn(ctx, far, nginxVisitsServerBlock, "443")
 	case viaNgtcp2:
 		err = s.startNgtcp2On(ctx, far)
+	case viaCaddy:
+		err = s.startCaddyOn(ctx, far)
 	}
 	if err != nil {
 		return err

@@ -106,6 +106,10 @@ if [ -n "$todo" ]; then
 		echo "setup: not root or no apt-get; to run everything: sudo apt-get install" $packages
 	fi
 fi
+if [ "$1" = bench ] && [ ! -e bin/caddy/bin/caddy ]; then
+	micromamba create --yes --quiet --prefix "$PWD/bin/caddy" --override-channels --channel conda-forge caddy=2.11.2 ||
+		echo "SKIPPED: the times of page loads (no Caddy; micromamba installs it, or put it at bin/caddy/bin/caddy)"
+fi
 missing | while read -r command package what; do
 	echo "SKIPPED: $what (no $command; Debian package $package)"
 done
