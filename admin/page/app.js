@@ -271,12 +271,13 @@ function drawMap(o) {
 // ---- Now
 
 const terminalAdvice = /; (see edge logs --status 5xx|if other nodes reach it, run edge nodes out \S+)$/;
+const plainDetail = (p) => p.detail?.replace(terminalAdvice, "");
 
 // problemSentence links to the screen that tells more. A phone shows the detail only on that screen.
 function problemSentence(p) {
   const host = may("requests") && p.what.match(/^host (.+): \w+ responses are 5xx$/)?.[1];
   const [screen, params] = host ? ["requests", { host, status: "5xx" }] : [p.area, {}];
-  const detail = p.detail?.replace(terminalAdvice, "");
+  const detail = plainDetail(p);
   return make("p", {}, link(screen, params, capital(p.what)), span(screen === current ? "more" : "more wide",
     detail && ": " + detail, p.where && ` (${p.where})`, host && [". ", link(screen, params, "Show the requests")]));
 }
