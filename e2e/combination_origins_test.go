@@ -59,9 +59,12 @@ func addFullQueue(d dice, s *comboSite) {
 		origin.add(`shield: fra`)
 	}
 	rules := `, response: {set: {CDN-Cache-Control: max-age=60}}`
+	// A node that gets an owner's fallback response tries the origin itself, and the oracle counts both as one origin.
+	fallback := `origins: []`
 	if d.withPercentChance(70) {
-		rules += `, fallback: {pages: {503: "` + siteDir(s.round.t, "busy.html", "busy") + `/busy.html"}}`
+		fallback += `, pages: {503: "` + siteDir(s.round.t, "busy.html", "busy") + `/busy.html"}`
 	}
+	rules += `, fallback: {` + fallback + `}`
 	addDeadEndpoint(origin)
 	s.mountOrigin("busy", origin, rules)
 	s.serve(comboResource{path: "/busy/news", mayOverload: true, respond: sendSlowly},
