@@ -21,7 +21,7 @@ const (
 		"Chromium finds HTTP/3 through an HTTPS record, and the HTTP/2 rows have `http3: false`. The time for DNS is not counted. " +
 		"In the CPU rows, Go clients on 4G links of their own each make one visit after another. " +
 		"The links are emulated, with a 100 ms queue: 4G 70 ms, 20 Mbit/s; lossy 100 ms, 20 Mbit/s, 1.5 %% loss; far 200 ms, 100 Mbit/s."
-	visitsNote = "Both servers of a row have the same kernel settings and an ECDSA certificate. All have BBR, except Caddy, which serves files with quic-go's Reno. " +
+	visitsNote = "The servers of a row have the same kernel settings and an ECDSA certificate. All have BBR, except Caddy, which serves files with quic-go's Reno. " +
 		"edge's HTTP/3 starts with a window of 32 packets, which ngtcp2's example server has no option for. That server has one thread and no log. " +
 		"CPU omits the kernel's work outside the server's system calls. This flatters HTTP/2, whose acknowledgements the kernel handles. " +
 		"The rates show the load, not a server's capacity: clients and emulator take most of the machine."
@@ -36,17 +36,20 @@ location / { proxy_pass https://origin; proxy_cache cache; }`
 
 var mobileLink = link.Profile{RoundTrip: 70 * time.Millisecond, Mbits: 20}
 
-// visitSetup is a way to serve the page, and the server that edge is compared with.
+// visitServers are the columns of the table.
+var visitServers = []*server{{name: viaEdge}, {name: viaNginx}, {name: viaNgtcp2}, {name: viaCaddy}}
+
+// visitSetup is a way to serve the page, and the servers that edge is compared with.
 type visitSetup struct {
-	name, other             string
+	name                    string
+	others                  []string
 	protocol, initialWindow int
 }
 
 var (
-	overHTTP3       = visitSetup{"HTTP/3", viaNgtcp2, 3, 0}
-	besideCaddy     = visitSetup{"HTTP/3 beside Caddy", viaCaddy, 3, 0}
-	overHTTP2       = visitSetup{"HTTP/2", viaNginx, 2, 0}
-	withLargeWindow = visitSetup{"HTTP/2, initcwnd 32", viaNginx, 2, 32}
+	overHTTP3       = visitSetup{"HTTP/3", []string{viaNgtcp2, viaCaddy}, 3, 0}
+	overHTTP2       = visitSetup{"HTTP/2", []string{viaNginx}, 2, 0}
+	withLargeWindow = visitSetup{"HTTP/2, initcwnd 32", []string{viaNginx}, 2, 32}
 )
 
 // visitCase describes the rows that one series of measurements gives.
@@ -60,7 +63,7 @@ type visitCase struct {
 }
 
 func visitCases(chromium *browser) (cases []visitCase) {
-	crowdSetups := []visitSetup{overHTTP3, besideCaddy, overHTTP2}
+	crowdSetups := []visitSetup{overHTTP3, overHTTP2}
 	setups := slices.Concat(crowdSetups, []visitSetup{withLargeWindow})
 	times := []string{"ready", "loaded"}
 	cases = []visitCase{{"4G", mobileLink, setups, times, chromium.load}, {"lossy", lossyLink, setups, times, chromium.load}, {"far", farLink, setups, times, chromium.load}}
@@ -82,7 +85,7 @@ func measureVisits(ctx context.Context, s *suite, t *benchmarkTopic) (*result, e
 	}
 	r := s.newResult(t)
 	r.Text = fmt.Sprintf(visitsText, 1+len(assets), float64(size)/1e6)
-	r.Columns = []string{"", viaEdge, viaNginx, viaNgtcp2, viaCaddy, "ratio"}
+	r.Columns = (&benchmarkTopic{servers: visitServers}).columns()
 	for _, c := range visitCases(chromium) {
 		rows := make([][][]string, len(c.figures))
 		for _, setup := range c.setups {
@@ -91,12 +94,8 @@ func measureVisits(ctx context.Context, s *suite, t *benchmarkTopic) (*result, e
 				return nil, fmt.Errorf("%s, %s: %w", c.name, setup.name, err)
 			}
 			for i, figure := range c.figures {
-				ours, theirs, format := median(rounds[viaEdge+figure]), median(rounds[setup.other+figure]), "%.0f"
-				if ours < 100 {
-					format = "%.1f"
-				}
-				row := []string{figure + ", " + c.name + ", " + setup.name, fmt.Sprintf(format, ours), "", "", "", fmt.Sprintf("%.2f", ours/theirs)}
-				row[slices.Index(r.Columns, setup.other)] = fmt.Sprintf(format, theirs)
+				row := visitRow(r.Columns, figure+", "+c.name+", "+setup.name, rounds[i])
+
 				rows[i] = append(rows[i], row)
 			}
 		}
@@ -105,13 +104,36 @@ func measureVisits(ctx context.Context, s *suite, t *benchmarkTopic) (*result, e
 	return r, nil
 }
 
-// compareSites measures edge and the other server in alternating rounds. It returns the values by server and figure.
-func (s *suite) compareSites(ctx context.Context, c *visitCase, setup visitSetup, assets []string) (map[string][]float64, error) {
+// visitRow returns the medians of the rounds of one figure, and edge's ratios. Servers without rounds have empty cells.
+func visitRow(columns []string, name string, rounds map[string][]float64) []string {
+	row := make([]string, len(columns))
+	row[0] = name
+	ours := median(rounds[viaEdge])
+	format := "%.0f"
+	if ours < 100 {
+		format = "%.1f"
+	}
+	for server, values := range rounds {
+		row[slices.Index(columns, server)] = fmt.Sprintf(format, median(values))
+		if server != viaEdge {
+			row[slices.Index(columns, "ratio to "+server)] = fmt.Sprintf("%.2f", ours/median(values))
+		}
+	}
+	return row
+}
+
+// compareSites measures edge and the other servers in alternating rounds. For each figure, it returns the values by server.
+func (s *suite) compareSites(ctx context.Context, c *visitCase, setup visitSetup, assets []string) ([]map[string][]float64, error) {
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	profile := c.profile
 	profile.Queue, profile.BBR, profile.InitialWindow = 100*time.Millisecond, true, setup.initialWindow
-	servers, sites := []*server{{name: viaEdge}, {name: setup.other}}, map[*server]*site{}
+	servers := []*server{{name: viaEdge}}
+	for _, name := range setup.others {
+		servers = append(servers, &server{name: name})
+	}
+	sites := map[*server]*site{}
 	for _, srv := range servers {
 		l, err := link.New(profile)
 		if err != nil {
@@ -124,9 +146,12 @@ func (s *suite) compareSites(ctx context.Context, c *visitCase, setup visitSetup
 			return nil, fmt.Errorf("%s: %w", srv.name, err)
 		}
 	}
-	rounds := map[string][]float64{}
+	rounds := make([]map[string][]float64, len(c.figures))
+	for i := range rounds {
+		rounds[i] = map[string][]float64{}
+	}
 	for turn, srv := range s.runOrder(&benchmarkTopic{servers: servers}) {
-		// Each round has its own pattern of loss, which is the same for both servers.
+		// Each round has its own pattern of loss, which is the same for all servers.
 		if err := sites[srv].link.SetDefaultLane(byte(1 + turn/len(servers))); err != nil {
 			return nil, err
 		}
@@ -135,8 +160,8 @@ func (s *suite) compareSites(ctx context.Context, c *visitCase, setup visitSetup
 			return nil, fmt.Errorf("%s: %w", srv.name, err)
 		}
 		fmt.Printf("visits %s, %s, %s: %.1f\n", c.name, setup.name, srv.name, values)
-		for i, figure := range c.figures {
-			rounds[srv.name+figure] = append(rounds[srv.name+figure], values[i])
+		for i, value := range values {
+			rounds[i][srv.name] = append(rounds[i][srv.name], value)
 		}
 	}
 	return rounds, nil

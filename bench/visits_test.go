@@ -20,3 +20,13 @@ func TestOnlyACompletePageOverTheRightProtocolCounts(t *testing.T) {
 		}
 	}
 }
+
+func TestVisitRowComparesOnlyTheMeasuredServers(t *testing.T) {
+	columns := (&benchmarkTopic{servers: visitServers}).columns()
+	rounds := map[string][]float64{viaEdge: {30, 10, 20}, viaNgtcp2: {10, 10, 90}, viaCaddy: {40, 50, 30}}
+	got := visitRow(columns, "CPU", rounds)
+	want := []string{"CPU", "20.0", "", "10.0", "40.0", "", "2.00", "0.50"}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q under %q", got, want, columns)
+	}
+}
