@@ -86,7 +86,7 @@ func TestWorkloadPrecedesNetworkOnPage(t *testing.T) {
 	text, _ := os.ReadFile(file)
 	rest := string(text)
 	for _, want := range []string{
-		"|---|\n| **whole node, CPU µs** | 120 | nginx 100 | **1.20** |\n| **whole node, ten times", "| whole node, p99, ms | 4.0 | nginx 8.0 | 0.50 |\n| urgent",
+		"|---|\n| whole node, CPU | **nginx 1.20** |\n| whole node, ten times", "| whole node, p99 | nginx 0.50 |\n| urgent",
 		"## Workload", "| CPU per request, µs | 120 | 100 |  | 1.20 |  |", "| origin requests; 16 (16 %) required | 20 | 16 | 10 | 1.25 | 2.00 |",
 		"| failed requests | 0 | 1 | 50 |  |  |", "| 10×: failed requests | 0 | 1 |  |  |  |", "## Network",
 	} {
