@@ -2,8 +2,6 @@ package config
 
 import (
 	"fmt"
-	"os"
-	"strings"
 	"testing"
 )
 
@@ -111,13 +109,11 @@ var blockConfigurations = map[string]string{
 	"dns.query_log":       exampleNameServer + "  query_log: {every: 1000}\n",
 }
 
-// guideLink returns a link to a block's guide, under the guide's title.
+// guideLink returns a link to a block's guide.
 func guideLink(t *testing.T, heading string) string {
-	page, _, _ := strings.Cut(blockGuides[heading], "#")
-	text, err := os.ReadFile("../docs/guides/" + page)
-	if err != nil {
-		t.Errorf("want a guide for %s in blockGuides: %v", heading, err)
+	guide, ok := blockGuides[heading]
+	if !ok {
+		t.Errorf("want a guide for %s in blockGuides", heading)
 	}
-	title, _, _ := strings.Cut(strings.TrimPrefix(string(text), "# "), "\n")
-	return fmt.Sprintf("[%s](../guides/%s)", title, blockGuides[heading])
+	return fmt.Sprintf("[%s](../guides/%[1]s)", guide)
 }

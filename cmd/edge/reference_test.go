@@ -20,10 +20,28 @@ const (
 	beginCommands = "<!-- commands: written by go test ./cmd/edge -run TestCommandReference -update -->\n"
 )
 
+// isNodeFlag reports whether the flag is one of nodeFlags, which the introduction covers.
+func isNodeFlag(f *kong.Flag) bool {
+	fields := reflect.VisibleFields(reflect.TypeFor[nodeFlags]())
+	return slices.ContainsFunc(fields, func(field reflect.StructField) bool { return field.Tag.Get("help") == f.Help })
+}
+
+// withoutNodeFlags returns a sentence that names the commands which do not take nodeFlags.
+func withoutNodeFlags(root *kong.Node) string {
+	var names []string
+	for _, command := range root.Leaves(true) {
+		if !slices.ContainsFunc(slices.Concat(command.AllFlags(true)...), isNodeFlag) {
+			names = append(names, "`"+strings.TrimPrefix(command.FullPath(), "edge ")+"`")
+		}
+	}
+	return "\nAll commands take these flags, except " + strings.Join(names, ", ") + ".\n"
+}
+
 // commandTables returns a section for each group of the help, with its commands and their flags.
 func commandTables(root *kong.Node) string {
 	var b strings.Builder
 	var last string
+	b.WriteString(withoutNodeFlags(root))
 	for _, command := range root.Leaves(true) {
 		if group := command.ClosestGroup().Title; group != last {
 			last = group
@@ -52,7 +70,7 @@ func requirement(command *kong.Node, flag *kong.Flag) string {
 	return " Required."
 }
 
-// flagTable describes a command's arguments and flags. The introduction covers those of nodeFlags.
+// flagTable describes a command's arguments and flags.
 func flagTable(command *kong.Node) string {
 	var rows strings.Builder
 	escape := strings.NewReplacer("|", `\|`, "*", `\*`, "<", `\<`)
@@ -72,18 +90,15 @@ func flagTable(command *kong.Node) string {
 	for _, arg := range command.Positional {
 		row("<"+arg.Name+">", arg)
 	}
-	common, note := reflect.VisibleFields(reflect.TypeFor[nodeFlags]()), "\n"
 	for _, f := range slices.Concat(command.AllFlags(true)...) {
-		if slices.ContainsFunc(common, func(c reflect.StructField) bool { return c.Tag.Get("help") == f.Help }) {
-			note = " Takes the [node flags](#node-flags).\n"
-		} else if f.Name != "help" {
+		if !isNodeFlag(f) && f.Name != "help" {
 			row(f.String(), f.Value)
 		}
 	}
 	if rows.Len() == 0 {
-		return note
+		return "\n"
 	}
-	return note + "\n|Argument or flag|Meaning|\n|---|---|\n" + rows.String()
+	return "\n\n|Argument or flag|Meaning|\n|---|---|\n" + rows.String()
 }
 
 func TestCommandReference(t *testing.T) {
