@@ -149,6 +149,7 @@ type connectionLoad struct {
 	quicTransports    [64]*quic.Transport
 	holdsIdle         bool // see holdIdle
 	readers           sync.WaitGroup
+	firstFailure      sync.Once
 	budgetBytes       atomic.Int64 // sum of the connections' allowances in the formula
 	refusedRequests   atomic.Int64 // with status 503
 }
@@ -214,29 +215,54 @@ hosts: [{names: ["*"], origin: web, routes: [{path: /h2/*, origin: h2}]}]
 // loadClientIP spreads the clients over 64 networks, to stay within the per-network limits.
 func loadClientIP(i int) net.IP { return net.IPv4(127, 1, byte(i%64), 1) }
 
-// openConnections opens n connections, or as many as the node accepts.
+// openConnections opens n connections, or as many as the node accepts. On a busy machine the node also refuses
+// connections for lack of CPU. That says nothing about its other limits, so those are tried again.
 func (c *connectionLoad) openConnections(n int64, profiles []connProfile) {
-	var next atomic.Int64
-	var once sync.Once
-	var workers sync.WaitGroup
-	for range 16 {
-		workers.Go(func() {
-			for i := next.Add(1); i <= n; i = next.Add(1) {
-				v := profiles[int(i)%len(profiles)]
-				for tries := 1; ; tries++ {
-					err := c.openConnection(int(i), v)
-					if err == nil {
-						break
-					} else if tries == 10 {
-						once.Do(func() { c.t.Logf("connection %d: %v", i, err) })
-						return
-					}
-					<-time.After(200 * time.Millisecond)
-				}
-			}
-		})
+	const roundsMax = 100
+	unopened := make(chan int, n)
+	for i := range int(n) {
+		unopened <- i + 1
 	}
-	workers.Wait()
+	overloads := func() float64 { return metricSum(c.t, c.node, "edge_connections_refused_total", `limit="overload"`) }
+	for range roundsMax {
+		before := overloads()
+		var workers sync.WaitGroup
+		for range 16 {
+			workers.Go(func() { c.openUntilRefused(unopened, profiles) })
+		}
+		workers.Wait()
+		if len(unopened) == 0 || overloads() == before {
+			return
+		}
+	}
+}
+
+// openUntilRefused opens the connections with the numbers in unopened. If one fails ten times, it puts that back and returns.
+func (c *connectionLoad) openUntilRefused(unopened chan int, profiles []connProfile) {
+	for {
+		select {
+		case i := <-unopened:
+			if !c.openWithRetries(i, profiles[i%len(profiles)]) {
+				unopened <- i
+				return
+			}
+		default:
+			return
+		}
+	}
+}
+
+func (c *connectionLoad) openWithRetries(i int, v connProfile) bool {
+	var err error
+	for range 10 {
+		err = c.openConnection(i, v)
+		if err == nil {
+			return true
+		}
+		<-time.After(200 * time.Millisecond)
+	}
+	c.firstFailure.Do(func() { c.t.Logf("connection %d: %v", i, err) })
+	return false
 }
 
 // transport returns a transport with small receive buffers, like a client on a slow network.
