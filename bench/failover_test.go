@@ -161,8 +161,8 @@ func TestFailoverTotalsAreSumsOfMedians(t *testing.T) {
 	}
 	text := page([]*result{r})
 	for _, want := range []string{
-		"| failed requests while origins fail | 123 | nginx 246 | 0.50 |\n",
-		"| **slow requests while origins fail** | 8 | nginx 4 | **2.00** |\n",
+		"| failed requests while origins fail | nginx 0.50 |\n",
+		"| slow requests while origins fail | **nginx 2.00** |\n",
 		"| two endpoints, impatient: hang | 5 / 6 | 10 / 2 |  |\n",
 		"| failed requests, basic cells | 123 | 246 | 0.50 |\n| slow requests, basic cells | 8 | 4 | 2.00 |\n" +
 			"| failed requests, further cells | 5 | 10 | 0.50 |\n| slow requests, further cells | 6 | 2 | 3.00 |\n" +
