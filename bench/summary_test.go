@@ -18,7 +18,6 @@ func TestSummaryMarksLosses(t *testing.T) {
 		"| urgent | **limit 2.00** |\n" +
 		"| 1 kB hit, HTTP/2, CPU | nginx 0.25 |\n" +
 		"| 1 kB stored miss, CPU | nginx 1.00, **Traffic Server 2.00** |\n"
-
 	if got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}

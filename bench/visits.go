@@ -95,7 +95,6 @@ func measureVisits(ctx context.Context, s *suite, t *benchmarkTopic) (*result, e
 			}
 			for i, figure := range c.figures {
 				row := visitRow(r.Columns, figure+", "+c.name+", "+setup.name, rounds[i])
-
 				rows[i] = append(rows[i], row)
 			}
 		}
@@ -124,7 +123,6 @@ func visitRow(columns []string, name string, rounds map[string][]float64) []stri
 
 // compareSites measures edge and the other servers in alternating rounds. For each figure, it returns the values by server.
 func (s *suite) compareSites(ctx context.Context, c *visitCase, setup visitSetup, assets []string) ([]map[string][]float64, error) {
-
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	profile := c.profile
