@@ -66,7 +66,7 @@ func startMembers(t *testing.T, addresses []string, change func(i int, values ma
 func (m *member) secretsFile() string { return filepath.Join(m.dataDir, "secrets") }
 
 // peerStatus returns the status of the named node as m sees it, and whether their stream is connected.
-func (m *member) peerStatus(t *testing.T, name string) (status string, stream bool) {
+func (n *node) peerStatus(t *testing.T, name string) (status string, stream bool) {
 	t.Helper()
 	var list struct {
 		Nodes []struct {
@@ -74,13 +74,13 @@ func (m *member) peerStatus(t *testing.T, name string) (status string, stream bo
 			Stream       bool
 		}
 	}
-	out, _, code := run(t, filepath.Join(binDir, "edge"), "nodes", "--data", m.dataDir, "--json")
+	out, _, code := run(t, filepath.Join(binDir, "edge"), "nodes", "--data", n.dataDir, "--json")
 	if code != 0 || json.Unmarshal([]byte(out), &list) != nil {
 		return "", false
 	}
-	for _, n := range list.Nodes {
-		if n.Name == name {
-			return n.Status, n.Stream
+	for _, peer := range list.Nodes {
+		if peer.Name == name {
+			return peer.Status, peer.Stream
 		}
 	}
 	return "", false

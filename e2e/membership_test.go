@@ -165,6 +165,11 @@ func TestGoneNodeCanRejoin(t *testing.T) {
 	eventually(t, "it knows that", func() bool {
 		return strings.Contains(edge(t, "nodes", "--data", b.dataDir), "gone") && b.phase(t) == "fenced"
 	})
+	// A node stays gone unless the one that takes the command knows that it is running.
+	eventually(t, "the other node sees it alive", func() bool {
+		status, _ := a.peerStatus(t, b.name)
+		return status == "alive"
+	})
 	edge(t, "nodes", "in", b.name, "--data", a.dataDir)
 	eventually(t, "it serves again", func() bool { return b.phase(t) == "serving" })
 }
