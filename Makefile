@@ -34,6 +34,9 @@ RACED    = $$($(GO) list -e ./... | grep -vxE 'edgecdn(/e2e|/bench)?')
 SEEDED   = ^TestSimulation(WithImages|OfTurnover|OfMaintenance)?$$
 # The end-to-end test that builds and installs edge. It uses about one core, and can share the machine.
 INSTALLS = ^TestManual$$
+# The slow end-to-end tests that generate load or drive a browser. They run in one process, so that they do not
+# compete with each other. The others mostly wait, and run beside them in a second process.
+BUSY     = Combinations|Flood|Storm|UnderLoad|Sharing|Crowded|Stalls|Thousand|MemoryLimit|Aging|RaceBuild|Conformance|^TestKill|^TestPage|Browser|Chromium
 # The compiler needs less CPU time with a large heap and one thread. The tests must not inherit these settings.
 COMPILE  = GOGC=400 GOMAXPROCS=1 GODEBUG=madvdontneed=0 $(GO) list -p $(SLOW) -export -f '{{""}}'
 # Installation prefix.
@@ -52,7 +55,7 @@ MUTATE ?= request/access request/access/htpasswd request/access/signedurl cache/
 .PHONY: help build dist package image release install run quick test test-full test-release search bench check setup mutate clean
 .PHONY: bench-peers bench-release bench-limits bench-short bench-hitratio bench-store soak fuzz simulate test-kubernetes
 .PHONY: setup-full setup-release check-basic check-shell check-js check-idle check-full-idle check-modules deploy-test
-.PHONY: compile compile-full unit unit-short race without-race e2e e2e-full e2e-install $(REPORT)
+.PHONY: compile compile-full unit unit-short race without-race e2e e2e-busy e2e-waiting e2e-install $(REPORT)
 
 help: ## print this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -98,7 +101,7 @@ test: ## set up; gofmt, vet, the short unit and end-to-end tests, and ten seeds 
 # EDGE_FULL changes. make test-full then omits the others.
 test-full: export EDGE_FULL = 1
 test-full: setup setup-full ## like test, plus all linters, the race detector, the slow tests and the previous release
-	@$(MAKE) -j2 timed-check-full-idle timed-e2e-full
+	@$(MAKE) -j3 timed-check-full-idle timed-e2e-busy timed-e2e-waiting
 	@$(MAKE) -j2 timed-race timed-e2e-install timed-$(if $(EDGE_FULL_LIST),without-race,unit)
 	@echo "SKIPPED: packages, containers, Kubernetes, older releases and endurance (make test-release runs them)"
 
@@ -247,10 +250,12 @@ deploy-test:
 e2e: $(REPORT)
 	$(GOTEST) -json -count=1 -timeout $(if $(EDGE_SOAK),240m,60m) -parallel $(if $(EDGE_FULL)$(EDGE_SOAK),$(SLOW),$(WAITING)) ./e2e | $(REPORT)
 
-e2e-full: $(REPORT)
+e2e-busy: SELECT = grep -E '$(BUSY)'
+e2e-waiting: SELECT = grep -vE '$(BUSY)|$(INSTALLS)'
+e2e-busy e2e-waiting: $(REPORT)
 	@test -z "$(EDGE_FULL_LIST)" -o -s "$(EDGE_FULL_LIST)" || { echo "EDGE_FULL_LIST names no tests: run make test with it first"; exit 1; }
-	$(GOTEST) -json -count=1 -timeout 60m -parallel $(SLOW) -skip '$(INSTALLS)' \
-		$(if $(EDGE_FULL_LIST),-run "^($$(sort -u "$(EDGE_FULL_LIST)" | paste -sd '|'))$$") ./e2e | $(REPORT)
+	names=$$($(if $(EDGE_FULL_LIST),sort -u "$(EDGE_FULL_LIST)",$(GOTEST) -list . ./e2e | grep '^Test') | $(SELECT) | paste -sd '|') && \
+	$(GOTEST) -json -count=1 -timeout 60m -parallel $(SLOW) -run "^($$names)$$" ./e2e | $(REPORT)
 
 e2e-install: $(REPORT)
 	$(GOTEST) -json -count=1 -timeout 60m -run '$(INSTALLS)' ./e2e | $(REPORT)

@@ -7,16 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -39,6 +36,13 @@ func testMain(m *testing.M) int {
 	}
 	defer os.RemoveAll(dir)
 	binDir = dir
+	first, claim, err := claimPorts()
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "e2e:", err)
+		return 1
+	}
+	defer claim.Close()
+	firstPort = first
 	for _, name := range []string{"edge", "origin"} {
 		if out, err := provide(name, filepath.Join(dir, name)); err != nil {
 			fmt.Fprintf(os.Stderr, "e2e: build %s: %v\n%s", name, err, out)
@@ -104,35 +108,6 @@ func eventuallyWithin(t *testing.T, d time.Duration, what string, ok func() bool
 			t.Fatalf("not within %v: %s", d, what)
 		}
 	}
-}
-
-// nextPort is the counter from which freeAddress picks ports. They are below the ephemeral range, so
-// that no outgoing connection takes a port before the test listens on it.
-var nextPort atomic.Int64
-
-// freeAddress returns a loopback address with a port that is free for TCP and UDP.
-func freeAddress(t *testing.T) string {
-	t.Helper()
-	// A process that another test forks meanwhile would hold the sockets open until its exec.
-	syscall.ForkLock.RLock()
-	defer syscall.ForkLock.RUnlock()
-	for range 2000 {
-		port := 12000 + (int64(os.Getpid())*50+nextPort.Add(1))%20000
-		address := "127.0.0.1:" + strconv.FormatInt(port, 10)
-		tcp, err := net.Listen("tcp", address)
-		if err != nil {
-			continue
-		}
-		udp, err := net.ListenPacket("udp", address)
-		tcp.Close()
-		if err != nil {
-			continue
-		}
-		udp.Close()
-		return address
-	}
-	t.Fatal("no free port")
-	return ""
 }
 
 // process is a running program.
