@@ -65,7 +65,7 @@ func startMembers(t *testing.T, addresses []string, change func(i int, values ma
 
 func (m *member) secretsFile() string { return filepath.Join(m.dataDir, "secrets") }
 
-// peerStatus returns the status of the named node as m sees it, and whether their stream is connected.
+// peerStatus returns the status of the named node as n sees it, and whether their stream is connected.
 func (n *node) peerStatus(t *testing.T, name string) (status string, stream bool) {
 	t.Helper()
 	var list struct {
