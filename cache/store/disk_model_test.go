@@ -17,6 +17,9 @@ type modelKey struct {
 	history      []uint64
 	durableIndex int // index in history; older versions must not reappear after a crash
 	currentIndex int // index in history, or -1 if unknown
+	// bodyFailed is set if the device failed in the current body after a successful lookup. The store drops such a
+	// body, so that it cuts only one response. An error during the lookup must keep the object.
+	bodyFailed bool
 }
 
 // diskModel runs random operations on a Disk, and compares the results with a model.
@@ -118,6 +121,7 @@ func (m *diskModel) put(k int) {
 	switch {
 	case err == nil:
 		m.append(k, version)
+		m.keys[k].bodyFailed = false
 	case errors.Is(err, ErrFull): // the disk may fall behind at any time
 	case errors.Is(err, ErrBroken) && m.faultsInjected:
 	default:
@@ -143,12 +147,17 @@ func (m *diskModel) freshen(k int) {
 		}
 		m.append(k, version)
 	case errors.Is(err, ErrNotFound):
-		if key.currentIndex >= 0 && key.history[key.currentIndex] != 0 && !m.mayMissObjects && !m.faultsInjected {
+		if key.currentIndex >= 0 && key.history[key.currentIndex] != 0 && !m.mayMiss(key) {
 			m.t.Errorf("freshening of key %d: %v", k, err)
 		}
 	case !errors.Is(err, ErrFull) && !(errors.Is(err, ErrBroken) && m.faultsInjected):
 		m.t.Errorf("freshening of key %d: %v", k, err)
 	}
+}
+
+// mayMiss reports whether a stored object may be absent.
+func (m *diskModel) mayMiss(key *modelKey) bool {
+	return m.mayMissObjects || m.faultsInjected || key.bodyFailed
 }
 
 // check reads key k and compares the result with the model.
@@ -160,7 +169,10 @@ func (m *diskModel) check(k int) {
 		if !errors.Is(err, ErrNotFound) && !(errors.Is(err, ErrBroken) && m.faultsInjected) {
 			m.t.Errorf("key %d: %v", k, err)
 		}
-		if m.mayMissObjects || m.faultsInjected {
+		if opened := got != 0; opened && errors.Is(err, syscall.EIO) {
+			key.bodyFailed = true
+		}
+		if m.mayMiss(key) {
 			return
 		}
 		got = 0
