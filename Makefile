@@ -34,9 +34,10 @@ RACED    = $$($(GO) list -e ./... | grep -vxE 'edgecdn(/e2e|/bench)?')
 SEEDED   = ^TestSimulation(WithImages|OfTurnover|OfMaintenance)?$$
 # The end-to-end test that builds and installs edge. It uses about one core, and can share the machine.
 INSTALLS = ^TestManual$$
-# The slow end-to-end tests that generate load or drive a browser. They run in one process, so that they do not
+# The slow end-to-end tests that generate load or keep a browser busy. They run in one process, so that they do not
 # compete with each other. The others mostly wait, and run beside them in a second process.
-BUSY     = Combinations|Flood|Storm|UnderLoad|Sharing|Crowded|Stalls|Thousand|MemoryLimit|Aging|RaceBuild|Conformance|^TestKill|^TestPage|Browser|Chromium
+BUSY     = Combinations|Flood|Storm|UnderLoad|Sharing|Crowded|Stalls|Thousand|MemoryLimit|Aging|RaceBuild|Conformance|^TestKill|Garbage|ShutWindows
+BUSY    := $(BUSY)|^TestPage|Browser|Chromium|Overtake
 # The compiler needs less CPU time with a large heap and one thread. The tests must not inherit these settings.
 COMPILE  = GOGC=400 GOMAXPROCS=1 GODEBUG=madvdontneed=0 $(GO) list -p $(SLOW) -export -f '{{""}}'
 # Installation prefix.
@@ -254,7 +255,8 @@ e2e-busy: SELECT = grep -E '$(BUSY)'
 e2e-waiting: SELECT = grep -vE '$(BUSY)|$(INSTALLS)'
 e2e-busy e2e-waiting: $(REPORT)
 	@test -z "$(EDGE_FULL_LIST)" -o -s "$(EDGE_FULL_LIST)" || { echo "EDGE_FULL_LIST names no tests: run make test with it first"; exit 1; }
-	names=$$($(if $(EDGE_FULL_LIST),sort -u "$(EDGE_FULL_LIST)",$(GOTEST) -list . ./e2e | grep '^Test') | $(SELECT) | paste -sd '|') && \
+	all=$$($(if $(EDGE_FULL_LIST),sort -u "$(EDGE_FULL_LIST)",$(GOTEST) -list . ./e2e)) || { echo "$$all"; exit 1; }; \
+	names=$$(grep '^Test' <<<"$$all" | $(SELECT) | paste -sd '|') || { echo "$@: found no tests to run"; exit 1; }; \
 	$(GOTEST) -json -count=1 -timeout 60m -parallel $(SLOW) -run "^($$names)$$" ./e2e | $(REPORT)
 
 e2e-install: $(REPORT)
