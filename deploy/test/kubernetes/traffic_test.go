@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httptrace"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -73,9 +74,13 @@ func get(address, path, want string) error {
 		return err
 	}
 	request.Host = "www.example.com"
-	response, err := client.Do(request)
+	stage := "not connected" // a timeout does not say whether the request reached a pod
+	trace := &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) {
+		stage = "connected from " + info.Conn.LocalAddr().String()
+	}}
+	response, err := client.Do(request.WithContext(httptrace.WithClientTrace(context.Background(), trace)))
 	if err != nil {
-		return err
+		return fmt.Errorf("%s: %w", stage, err)
 	}
 	defer response.Body.Close()
 	body, err := io.ReadAll(response.Body)
