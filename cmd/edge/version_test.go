@@ -57,7 +57,7 @@ func TestPackageVersionsGrow(t *testing.T) {
 	numbering := regexp.MustCompile(`(?ms)^stamp=.*?^esac$`).FindString(string(script))
 	previous := "0~"
 	for _, build := range []string{"07603a7d 9", "0.5-dev 0", "0.5-gfffffff 1", "0.5-g0000000 2", "0.5-g0000000-dirty 2",
-		"v0.5 2", "0.5-1-gfffffff 3", "v0.5-2-g0000000 4", "v0.5.1 5", "0.10-g0000000 6"} {
+		"v0.5 2", "0.5-1-gfffffff 3", "v0.5-2-g0000000 4", "v0.5.1 5", "0.9-gfffffff 6", "v0.9 6", "0.10-g0000000 7", "v0.10 7"} {
 		out, err := exec.Command("bash", "-ec", `read version SOURCE_DATE_EPOCH <<<"$0";`+numbering+`; echo "$number"`, build).Output()
 		number := strings.TrimSpace(string(out))
 		if err != nil || exec.Command("dpkg", "--compare-versions", number, "gt", previous).Run() != nil {
