@@ -18,6 +18,7 @@ import (
 	"edgecdn/admin"
 	"edgecdn/config"
 	"edgecdn/internal/handover"
+	"edgecdn/node/memory"
 )
 
 // serve runs the node until ctx ends and shutdown is complete.
@@ -62,7 +63,8 @@ func (n *node) run(ctx context.Context, cfg *config.Config, hangups <-chan os.Si
 	n.sites.SetRestrictions(func(name string) string { return n.routeTable.Load().Restrictions(name) })
 	n.beginRejoining()
 	t := n.tasks
-	t.requestTasks.start(n.store.Run, n.view.Run, n.origin.Run, n.streams.Run, n.runPeers, n.watchLimits, n.guardMemory, releaseMemory)
+	t.requestTasks.start(n.store.Run, n.view.Run, n.origin.Run, n.streams.Run, n.runPeers, n.watchLimits, n.guardMemory,
+		memory.ReleaseAfterBursts)
 	t.cluster.start(n.cache.Purges().Run, n.purges.Run, n.invalidations.Run, n.replicator.Run, n.runCluster, n.serveView, n.probeSelf)
 	t.stateWriters.start(n.sites.Run, n.certs.Run, n.preloader.Run, n.receiveInvalidations)
 	t.requestTasks.start(n.history.Run, n.watchCoverage)

@@ -156,12 +156,3 @@ func (n *node) storeTiers() []admin.Tier {
 	}
 	return tiers
 }
-
-func (n *node) storeMemory() storeMemory {
-	s := n.store.Stats()
-	m := storeMemory{budget: s.Memory.Budget, offHeapBytes: s.Memory.Bodies, heapBytes: max(s.Memory.Used-s.Memory.Bodies, 0), diskIndexBytes: s.Disk.FilterBytes}
-	for _, d := range s.Disk.Directories {
-		m.diskIndexBytes += d.IndexBytes
-	}
-	return m
-}

@@ -1,6 +1,6 @@
-package node
+package memory
 
-// releasememory.go returns memory to the operating system after a traffic burst. A burst leaves garbage
+// release.go returns memory to the operating system after a traffic burst. A burst leaves garbage
 // and grown goroutine stacks behind, so ten thousand idle connections use 50% more memory than they
 // need until the next collection. After a quiet minute the node therefore forces a collection and
 // releases the free memory. It does not do so sooner, because the next burst would fault every page in
@@ -48,8 +48,8 @@ func (b *burstDetector) shouldCollect(allocated, live uint64) bool {
 	return true
 }
 
-// releaseMemory returns memory to the operating system after bursts, until ctx ends.
-func releaseMemory(ctx context.Context) error {
+// ReleaseAfterBursts returns memory to the operating system after bursts, until ctx ends.
+func ReleaseAfterBursts(ctx context.Context) error {
 	tick := time.NewTicker(releaseInterval)
 	defer tick.Stop()
 	sample := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/live:bytes"}}
