@@ -30,7 +30,9 @@ const (
 // txtRecords stores the temporary TXT records. Each record is a separate fact, so nodes that run ACME
 // challenges for the same name concurrently do not overwrite each other's records.
 type txtRecords struct {
-	n        *node
+	cluster *cluster.Cluster  // nil without a cluster
+	dns     *dnsgeo.Responder // nil if this node has none
+
 	changeMu sync.Mutex // held from checkLimits until the records are added
 	updateMu sync.Mutex // acquired before mu
 
@@ -38,12 +40,14 @@ type txtRecords struct {
 	standaloneRecords map[string]dnsgeo.TXTRecord // by txtKey; used only without a cluster
 }
 
-// openTXTRecords initializes n.txtRecords, and updates the responder whenever the cluster's records
-// change.
-func (n *node) openTXTRecords() {
-	n.txtRecords.n, n.txtRecords.standaloneRecords = n, map[string]dnsgeo.TXTRecord{}
-	if n.cluster != nil {
-		n.cluster.Facts().Watch(cluster.KindTXT, func([]cluster.Fact) { n.txtRecords.updateResponder() })
+// open connects t to the cluster and the responder, either of which may be nil. It updates the responder
+// whenever the cluster's records change.
+func (t *txtRecords) open(c *cluster.Cluster, dns *dnsgeo.Responder) {
+	t.cluster = c
+	t.dns = dns
+	t.standaloneRecords = map[string]dnsgeo.TXTRecord{}
+	if c != nil {
+		c.Facts().Watch(cluster.KindTXT, func([]cluster.Fact) { t.updateResponder() })
 	}
 }
 
@@ -64,8 +68,8 @@ func txtKey(t *dnsgeo.TXTRecord) string {
 // list returns all records, sorted by key.
 func (t *txtRecords) list() []dnsgeo.TXTRecord {
 	var all []dnsgeo.TXTRecord
-	if t.n.cluster != nil {
-		for _, f := range t.n.cluster.Facts().All(cluster.KindTXT) {
+	if t.cluster != nil {
+		for _, f := range t.cluster.Facts().All(cluster.KindTXT) {
 			if name, _, ok := strings.Cut(f.Key, " "); ok {
 				all = append(all, dnsgeo.TXTRecord{Name: name, Value: string(f.Value), Expires: f.Expires})
 			}
@@ -85,16 +89,16 @@ func (t *txtRecords) list() []dnsgeo.TXTRecord {
 func (t *txtRecords) updateResponder() {
 	t.updateMu.Lock() // so that an older list never replaces a newer one
 	defer t.updateMu.Unlock()
-	if t.n.dns != nil {
-		t.n.dns.SetTXTRecords(t.list())
+	if t.dns != nil {
+		t.dns.SetTXTRecords(t.list())
 	}
 }
 
 // validateRecord validates a record. Its zone is checked only if this node has a responder, because
 // other nodes do not know the zones.
 func (t *txtRecords) validateRecord(record *dnsgeo.TXTRecord) error {
-	if t.n.dns != nil {
-		return t.n.dns.CheckTXT(record, time.Now())
+	if t.dns != nil {
+		return t.dns.CheckTXT(record, time.Now())
 	}
 	return dnsgeo.CheckTXT(record, time.Now())
 }
@@ -107,17 +111,17 @@ func (t *txtRecords) setAndDelete(set, drop []dnsgeo.TXTRecord) error {
 	defer t.mu.Unlock()
 	for i := range set {
 		key := txtKey(&set[i])
-		if t.n.cluster == nil {
+		if t.cluster == nil {
 			t.standaloneRecords[key] = set[i]
-		} else if err := t.n.cluster.Facts().Put(cluster.KindTXT, key, []byte(set[i].Value), set[i].Expires); err != nil {
+		} else if err := t.cluster.Facts().Put(cluster.KindTXT, key, []byte(set[i].Value), set[i].Expires); err != nil {
 			return err
 		}
 	}
 	for i := range drop {
 		key := txtKey(&drop[i])
-		if t.n.cluster == nil {
+		if t.cluster == nil {
 			delete(t.standaloneRecords, key)
-		} else if err := t.n.cluster.Facts().Delete(cluster.KindTXT, key); err != nil {
+		} else if err := t.cluster.Facts().Delete(cluster.KindTXT, key); err != nil {
 			return err
 		}
 	}
@@ -231,7 +235,7 @@ func (t *txtRecords) add(record dnsgeo.TXTRecord) error {
 // waitForNodes waits until the other live nodes have all facts set before the time created. A node that
 // has just started must first discover those nodes.
 func (t *txtRecords) waitForNodes(ctx context.Context, created time.Time) error {
-	if t.n.cluster == nil {
+	if t.cluster == nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, txtSyncTimeout)
@@ -253,10 +257,10 @@ func (t *txtRecords) waitForNodes(ctx context.Context, created time.Time) error 
 
 // pendingNodes returns the live nodes that may still lack facts set before the time created.
 func (t *txtRecords) pendingNodes(created time.Time) []string {
-	if phase := t.n.cluster.Self().Phase; (phase == cluster.Joining || phase == cluster.Fenced) && time.Since(created) < txtJoinWait {
+	if phase := t.cluster.Self().Phase; (phase == cluster.Joining || phase == cluster.Fenced) && time.Since(created) < txtJoinWait {
 		return []string{"all other nodes (this node has not synced with the cluster yet)"}
 	}
-	return unsyncedMembers(t.n.cluster.Members(), created)
+	return unsyncedMembers(t.cluster.Members(), created)
 }
 
 // unsyncedMembers returns the live peers whose facts have not matched this node's since the time
@@ -278,7 +282,7 @@ func (t *txtRecords) CleanUp(name, value string) error {
 
 // CanPresent returns an error if a TXT record with this name would not be served.
 func (t *txtRecords) CanPresent(name string) error {
-	if t.n.dns == nil && t.n.cluster == nil {
+	if t.dns == nil && t.cluster == nil {
 		return errors.New("the name needs DNS-01, but this node has neither a DNS server nor a cluster")
 	}
 	return t.validateRecord(&dnsgeo.TXTRecord{Name: name, Value: "check", Expires: time.Now().Add(challengeLifetime)})

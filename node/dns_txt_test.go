@@ -22,16 +22,16 @@ func TestTXTRecordsWithoutCluster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := &node{dns: responder}
-	n.openTXTRecords()
+	var txt txtRecords
+	txt.open(nil, responder)
 	until := time.Now().Add(time.Hour).UTC()
 	put := func(name string, values ...string) error {
-		return n.txtRecords.Put(admin.TXTRecord{Name: name, Values: values, Expires: until})
+		return txt.Put(admin.TXTRecord{Name: name, Values: values, Expires: until})
 	}
 	want := func(what string, records ...string) {
 		t.Helper()
 		var got []string
-		for _, r := range n.txtRecords.All() {
+		for _, r := range txt.All() {
 			got = append(got, r.Name+" "+fmt.Sprint(len(r.Values)))
 		}
 		if diff := cmp.Diff(records, got); diff != "" {
@@ -45,23 +45,23 @@ func TestTXTRecordsWithoutCluster(t *testing.T) {
 	}
 	want("replaced", "_a.cdn.example. 3", "_b.cdn.example. 1")
 	for range 2 {
-		if err := n.txtRecords.Add(admin.TXTRecord{Name: "_c.cdn.example", Values: []string{"1"}, Expires: until}); err != nil {
+		if err := txt.Add(admin.TXTRecord{Name: "_c.cdn.example", Values: []string{"1"}, Expires: until}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := n.txtRecords.Add(admin.TXTRecord{Name: "_c.cdn.example", Values: []string{"2"}, Expires: until}); err != nil {
+	if err := txt.Add(admin.TXTRecord{Name: "_c.cdn.example", Values: []string{"2"}, Expires: until}); err != nil {
 		t.Fatal(err)
 	}
 	want("added", "_a.cdn.example. 3", "_b.cdn.example. 1", "_c.cdn.example. 2")
-	if _, err := n.txtRecords.Delete("_c.cdn.example"); err != nil {
+	if _, err := txt.Delete("_c.cdn.example"); err != nil {
 		t.Fatal(err)
 	}
 	for _, value := range []string{"x", "y"} {
-		if err := n.txtRecords.Present(t.Context(), "_b.cdn.example.", value); err != nil {
+		if err := txt.Present(t.Context(), "_b.cdn.example.", value); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := n.txtRecords.CleanUp("_b.cdn.example.", "x"); err != nil {
+	if err := txt.CleanUp("_b.cdn.example.", "x"); err != nil {
 		t.Fatal(err)
 	}
 	want("proofs stand beside others", "_a.cdn.example. 3", "_b.cdn.example. 2")
@@ -72,33 +72,33 @@ func TestTXTRecordsWithoutCluster(t *testing.T) {
 		{put("_a.cdn.example"), "no values"},
 		{put("_a.cdn.example", make([]string, dnsgeo.TXTValuesMax+1)...), "not a valid TXT value"},
 		{put("_a.example.org", "1"), "not in any configured zone"},
-		{n.txtRecords.Present(t.Context(), "www.cdn.example", "1"), "underscore"},
+		{txt.Present(t.Context(), "www.cdn.example", "1"), "underscore"},
 	} {
 		if c.err == nil || !strings.Contains(c.err.Error(), c.want) {
 			t.Errorf("%v, want %s", c.err, c.want)
 		}
 	}
 	for i := range dnsgeo.TXTValuesMax + 1 {
-		err = n.txtRecords.Present(t.Context(), "_c.cdn.example", fmt.Sprint(i))
+		err = txt.Present(t.Context(), "_c.cdn.example", fmt.Sprint(i))
 	}
 	if err == nil || !strings.Contains(err.Error(), "too many") {
 		t.Errorf("the 65th of a name: %v", err)
 	}
 	var more []dnsgeo.TXTRecord
-	for i := len(n.txtRecords.list()); i < dnsgeo.TXTRecordsMax; i++ {
+	for i := len(txt.list()); i < dnsgeo.TXTRecordsMax; i++ {
 		more = append(more, dnsgeo.TXTRecord{Name: fmt.Sprintf("_%d.cdn.example.", i), Value: "v", Expires: until})
 	}
-	if err := n.txtRecords.setAndDelete(more, nil); err != nil {
+	if err := txt.setAndDelete(more, nil); err != nil {
 		t.Fatal(err)
 	}
 	err = put("_d.cdn.example", "v")
-	if err == nil || !strings.Contains(err.Error(), "delete some") || len(n.txtRecords.list()) != dnsgeo.TXTRecordsMax {
-		t.Errorf("with %d records: %v", len(n.txtRecords.list()), err)
+	if err == nil || !strings.Contains(err.Error(), "delete some") || len(txt.list()) != dnsgeo.TXTRecordsMax {
+		t.Errorf("with %d records: %v", len(txt.list()), err)
 	}
-	if existed, err := n.txtRecords.Delete("_a.cdn.example"); !existed || err != nil {
+	if existed, err := txt.Delete("_a.cdn.example"); !existed || err != nil {
 		t.Error(existed, err)
 	}
-	if existed, err := n.txtRecords.Delete("_a.cdn.example"); existed || err != nil {
+	if existed, err := txt.Delete("_a.cdn.example"); existed || err != nil {
 		t.Error("deleted twice", err)
 	}
 	if err := put("_a.cdn.example", "again"); err != nil {
@@ -138,10 +138,10 @@ func TestChallengeRecordNeedsNoDisk(t *testing.T) {
 	if err := os.WriteFile(cfg.Dir, nil, 0o600); err != nil { // nothing can be saved below it
 		t.Fatal(err)
 	}
-	n := &node{cluster: c}
-	n.openTXTRecords()
-	err = n.txtRecords.add(dnsgeo.TXTRecord{Name: "_acme-challenge.cdn.example.", Value: "x", Expires: time.Now().Add(challengeLifetime)})
-	if got := n.txtRecords.All(); err != nil || len(got) != 1 {
+	var txt txtRecords
+	txt.open(c, nil)
+	err = txt.add(dnsgeo.TXTRecord{Name: "_acme-challenge.cdn.example.", Value: "x", Expires: time.Now().Add(challengeLifetime)})
+	if got := txt.All(); err != nil || len(got) != 1 {
 		t.Errorf("records %v and error %v, want one record and no error", got, err)
 	}
 }
