@@ -81,7 +81,7 @@ func configuredAddresses(cfg *config.Config) (all []netip.Addr) {
 	if withPort, _ := netip.ParseAddrPort(text); err != nil {
 		advertised = withPort.Addr()
 	}
-	for _, listener := range new(node).clusterConfig(cfg).Speaks {
+	for _, listener := range clientListeners(cfg) {
 		if listener.IP.IsUnspecified() {
 			listener.IP = advertised
 		}

@@ -84,7 +84,7 @@ func (n *node) setDrained(on bool) error {
 	if p := n.state.currentPhase(); p != phaseServing {
 		return fmt.Errorf("the node is %s", p)
 	}
-	if n.server == nil {
+	if n.dnsOnly {
 		return errors.New("this node serves only DNS: there is nothing to drain")
 	}
 	n.state.drainMu.Lock()
@@ -112,7 +112,7 @@ func (n *node) status() admin.Status {
 	for _, addr := range n.dnsAddresses() {
 		st.Listeners = append(st.Listeners, admin.Listener{Protocol: "dns", Address: addr})
 	}
-	if n.server == nil { // DNS-only node
+	if n.dnsOnly {
 		st.Listeners = append(st.Listeners, admin.Listener{Protocol: "admin", Address: n.admin.Addr()})
 		return st
 	}
