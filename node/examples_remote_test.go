@@ -34,6 +34,20 @@ func TestRemoteWordPressExample(t *testing.T) {
 	}
 }
 
+func TestWordPressExamplesDoNotStoreTheRESTAPI(t *testing.T) {
+	for _, example := range []string{"wordpress", "wordpress-remote"} {
+		s := startRemoteExample(t, example)
+		for _, target := range []string{
+			"/wp-json/shop/v1/orders", "/blog/wp-json/shop/v1/orders", "/index.php/wp-json/shop/v1/orders",
+			"/?rest_route=/shop/v1/orders", "/index.php?a=1&rest_route=/shop/v1/orders", "/?rest%5Froute=/shop/v1/orders",
+		} {
+			s.expect("www.example.com",
+				"GET "+target+" | X-API-Key: k1 > 200 | saw x-api-key: k1",
+				"GET "+target+" > 200 | unseen x-api-key | Cache-Status: *fwd=bypass*")
+		}
+	}
+}
+
 func TestMediaWikiExample(t *testing.T) {
 	startRemoteExample(t, "mediawiki").expect("wiki.example.com",
 		"GET /wiki/A | Cookie: _ga=1 | X-Say: Cache-Control: s-maxage=600 | X-Say: Vary: Cookie > 200 | unseen cookie | Vary: *Cookie*",
