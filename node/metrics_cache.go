@@ -45,6 +45,8 @@ func (emit emitter) disk(s store.DiskStats) {
 	for i := range s.Directories {
 		emit.directory(&s.Directories[i])
 	}
+	emit.shareRefusals(sharedWriteBuffers, uint64(s.BuffersOverShare))
+	emit.shareHolders(sharedWriteBuffers, s.BufferHolders)
 	emit.tagged(s)
 }
 
@@ -91,5 +93,7 @@ func (emit emitter) origin(name string, s *origin.Stats) {
 	emit.histogram("edge_origin_header_seconds", "Time to response header, including connection wait.",
 		origin.LatencyBounds[:], s.HeaderTime.Buckets[:], s.HeaderTime.Sum.Load(), label)
 	emit.retries(name, s)
+	emit.shareRefusals(sharedOriginConnections, s.ConnectionShares.Refused.Load(), label)
+	emit.shareRefusals(sharedOriginLasting, s.LastingShares.Refused.Load(), label)
 	emit.tagged(s, label)
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"edgecdn/internal/share"
 	"edgecdn/internal/unit"
 	"edgecdn/origin/pool"
 )
@@ -168,7 +169,7 @@ func clientHash(client clientConn) uint64 {
 	if !client.isKnown() {
 		return 0
 	}
-	return pool.ClientHash(client.remote.Addr())
+	return share.ClientHash(client.remote.Addr())
 }
 
 // stickyHash returns the key for hash: client. All nodes and releases must agree on it, so it hashes the

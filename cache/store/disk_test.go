@@ -334,6 +334,45 @@ func TestDiskBuffers(t *testing.T) {
 	}
 }
 
+func TestOneHostLeavesWriteBuffersForOthers(t *testing.T) {
+	const bodyBytes, bodiesOfOneHost = 50_000, 16
+	tune := smallTuning(osFS{})
+	tune.buffersMax = bodiesOfOneHost * bodyBytes
+	r := startDisk(t, configsOf(64<<20, t.TempDir()), tune)
+	defer r.stop(t)
+	var writers []Writer
+	write := func(host uint64) error {
+		tag := uint64(len(writers)+1) << 32
+		meta := testMeta(tag, bodyBytes)
+		meta.Host = host
+		w, err := r.Create(keyOf(r.Disk, len(writers)), meta)
+		if err != nil {
+			t.Fatal(err)
+		}
+		writers = append(writers, w)
+		_, err = w.Write(testBody(tag, bodyBytes))
+		return err
+	}
+	for i := range bodiesOfOneHost {
+		if err := write(1); err != nil {
+			t.Fatalf("body %d of the only host: got %v, want a buffer", i, err)
+		}
+	}
+	if err := write(1); !errors.Is(err, ErrFull) {
+		t.Errorf("a body beyond the host's share: got %v, want ErrFull", err)
+	}
+	if err := write(2); err != nil {
+		t.Errorf("a body of another host: got %v, want a buffer", err)
+	}
+	for _, w := range writers {
+		w.Abort()
+	}
+	s := r.Stats()
+	if s.BuffersFull != 1 || s.BuffersOverShare != 1 || s.BufferHolders != 0 {
+		t.Errorf("got %d refusals, %d for a share and %d holders, want 1, 1 and 0", s.BuffersFull, s.BuffersOverShare, s.BufferHolders)
+	}
+}
+
 func TestDiskPrepare(t *testing.T) {
 	refuse := false
 	prepare := func(m *Meta) (any, int64, error) {

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"sync/atomic"
 	"time"
+
+	"edgecdn/internal/share"
 )
 
 // Stats holds counters since the pool was created. Every field may be read at any time.
@@ -25,6 +27,8 @@ type Stats struct {
 	EndpointsDropped  atomic.Uint64 // ignored because the pool had too many
 
 	RankGranted, RankRefused [rankCount]atomic.Uint64 // how waits ended, with Config.Tickets
+
+	SlotShares share.Stats // of Config.Concurrency
 }
 
 // Stats returns the pool's counters.
