@@ -95,6 +95,9 @@ func testTickets(t *testing.T, o *fullOrigin) {
 			t.Fatalf("got the ticket %q, want a new one", ticket)
 		}
 		issued[ticket] = true
+		// Tickets that different nodes issue in the same millisecond have no order.
+		received := time.Now()
+		eventually(t, "a later ticket is younger", func() bool { return time.Since(received) > time.Millisecond })
 		return ticket
 	}
 	leader := o.send(0, 3, "GET /page", "")
