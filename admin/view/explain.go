@@ -104,7 +104,8 @@ type NodeExplanation struct {
 	Origin string `json:"origin,omitempty"`
 	// Rules lists the matching route and rules, each with its position in the configuration.
 	Rules []string `json:"rules,omitempty"`
-	// Note points to a copy that a slightly different request would get, or to a way to cache the URL.
+	// Note points to a copy that a slightly different request would get, to a way to cache the URL, or to
+	// the cause of a redirect loop.
 	Note string `json:"note,omitempty"`
 	// Key has the lines of the cache key.
 	Key []string `json:"key,omitempty"`
@@ -143,6 +144,12 @@ type Purge struct {
 	Soft  bool      `json:"soft"`
 }
 
+// RedirectLoopNote is the note for a URL that redirects to itself. It takes precedence over the notes of other
+// nodes, which may know only that the redirect has no TTL.
+const RedirectLoopNote = "this URL redirects to itself, usually because an http:// origin redirects to HTTPS: " +
+	"give the origin an https:// url, or let it trust X-Forwarded-Proto; " +
+	`see "Too many redirects" in docs/guides/troubleshooting.md`
+
 // Explain queries all nodes about a request. It returns an error only if q is invalid.
 func (v *View) Explain(ctx context.Context, q ExplainQuery) (*Explanation, error) {
 	if _, err := q.Parse(); err != nil {
@@ -157,7 +164,9 @@ func (v *View) Explain(ctx context.Context, q ExplainQuery) (*Explanation, error
 			n.Action, n.Why = "unknown", a.Missing
 		}
 		purges = append(purges, n.Purges...)
-		note = cmp.Or(note, n.Note)
+		if note == "" || n.Note == RedirectLoopNote {
+			note = n.Note
+		}
 		n.Node, n.Purges = a.Name, nil
 		e.Nodes = append(e.Nodes, n)
 		if best := e.Summary.Copy; best == nil && (a.Self || n.Copy != nil) || best != nil && n.Copy != nil && n.Copy.Age < best.Age {
@@ -208,4 +217,23 @@ func (c *recorder) LastUncacheable(host, target string) (last Unstored) {
 		}
 	}
 	return last
+}
+
+// LastRedirectedToItself reports whether the latest recorded GET or HEAD of a URL that was not a hit got a
+// redirect to that URL.
+func (c *recorder) LastRedirectedToItself(scheme, host, target string) (loops bool) {
+	c.lock.Lock()
+	defer c.lock.Unlock()
+	var latest time.Time
+	for _, g := range []*ring{&c.recentOthers, &c.recentFailures} {
+		for i := range g.slots {
+			r := &g.slots[i]
+			sameURL := r.Target == target && r.Host == host && r.Scheme == scheme
+			if sameURL && (r.Method == "GET" || r.Method == "HEAD") && r.Kind != Local && r.Start.After(latest) {
+				latest = r.Start
+				loops = r.RedirectsToItself
+			}
+		}
+	}
+	return loops
 }
