@@ -31,8 +31,8 @@ var (
 	edgeStartCommand = regexp.MustCompile(`^(?:POP=(\w+) .* )?edge serve .*&$`)
 )
 
-// The README, the tutorials and the short guides work as written. One shell runs their commands
-// unchanged, in an empty network namespace, and each command must print the output that the page shows.
+// The README, the tutorials and the short guides work as written. One shell runs their commands,
+// except sleep, in an empty network namespace, and each command must print the output that the page shows.
 func TestReadme(t *testing.T) {
 	for _, program := range []string{"curl", "dig", "openssl", "ip", "unshare"} {
 		requireProgram(t, program)
@@ -114,9 +114,16 @@ func (sh *docShell) runPage(t *testing.T, page, dir string) {
 		if block[1] != "console" {
 			continue
 		}
+		starting := false
 		for _, step := range strings.Split("\n"+text, "\n$ ")[1:] {
 			command, shown, _ := strings.Cut(step, "\n")
-			if command != "make build" { // TestNewcomer runs make
+			isPause := strings.HasPrefix(command, "sleep ")
+			startsServer := strings.HasSuffix(command, "&")
+			if starting && !isPause && !startsServer {
+				t.Errorf("want a sleep before %q: if the block is pasted, its servers have not started", command)
+			}
+			starting = startsServer
+			if command != "make build" && !isPause { // TestNewcomer runs make, and awaitStart replaces a pause
 				commands++
 				sh.expect(t, command, shown)
 				sh.awaitStart(t, command)
@@ -159,8 +166,8 @@ func (sh *docShell) expect(t *testing.T, command, shown string) {
 	}
 }
 
-// awaitStart waits until a server that command started is up. This replaces the time that a reader
-// takes to type the next command.
+// awaitStart waits until a server that command started is up. This replaces the page's sleep, which
+// a busy machine can exceed.
 func (sh *docShell) awaitStart(t *testing.T, command string) {
 	t.Helper()
 	var check string
