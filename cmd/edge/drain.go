@@ -14,7 +14,7 @@ type drainCmd struct {
 
 // Help implements kong.HelpProvider.
 func (c *drainCmd) Help() string {
-	return `The node reports not ready immediately. After server.limits.drain_delay it closes connections gracefully; requests in flight finish. It still serves new clients, and stays drained until edge undrain or a restart.
+	return `The node reports not ready immediately. After server.limits.drain_delay it closes connections gracefully; requests in flight finish. It still serves new clients, and stays drained until edge undrain, or until you stop and start it. edge restart keeps the drain.
 
 Examples:
 
