@@ -39,6 +39,10 @@ func TestLocationRewriting(t *testing.T) {
 		{plain, originURL + "?a", "/?a"},
 		{plain, "//" + b.address + "/x", "/x"},
 		{plain, originURL + "//evil.example/", "/.//evil.example/"},
+		{plain, originURL + `/\evil.example/`, `/./\evil.example/`},
+		{based, originURL + `/base/\evil.example/`, `/./\evil.example/`},
+		{plain, originURL + "/\t/evil.example/", originURL + "/\t/evil.example/"}, // browsers drop the tab
+		{plain, originURL + `/a\b`, `/a\b`},
 		{plain, "HTTP://Shop.Example:80/%7ejoe", "/%7ejoe"},
 		{plain, "https://shop.example/x", "/x"}, // X-Forwarded-Proto is https
 		{plain, "https://shop.example:8443/x", "https://shop.example:8443/x"},
