@@ -159,6 +159,10 @@ func probeKeyHeaders(d dice, s *comboSite) {
 		}
 		return v.header.Get("X-Tenant")
 	}, beforeProbes: sendInOrder(memberA.withProtocol("h1").with("X-Tenant", "a").with("Connection", "X-Tenant"), memberB.withProtocol("h1").with("X-Tenant", "a"))})
+	s.host.add(`rules: [{when: {path: [/tested], headers: [X-Tested]}, request: {set: {X-Rule: matched}}}]`)
+	tester := memberA.withProtocol("h1").with("X-Tested", "a")
+	s.probe(comboResource{path: "/tested", reads: readsHeader("X-Tested")},
+		tester.with("Connection", "X-Tested"), tester, guestC)
 
 	s.configurePath(d.withPercentChance(50), "/set/*", `request: {set: {X-Copy: "{header.X-Tenant}", X-Role: guest}, default: {X-Second: "{header.X-Plan}"}, remove: [X-Debug]}`)
 	s.probe(comboResource{path: "/set/copy", reads: readsAll(readsHeader("X-Copy"), readsHeader("X-Second")),

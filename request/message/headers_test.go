@@ -87,3 +87,24 @@ func TestConnectionCannotHideWhatEdgeDependsOn(t *testing.T) {
 		want(t, "Connection: "+value+" is plain", IsPlainConnection(value), plain)
 	}
 }
+
+func TestConnectionCannotHideWhatAConditionSaw(t *testing.T) {
+	const sent = "connection: X-Key, Cookie, X-Other|x-key: secret|cookie: a=1; session=2|x-other: 1"
+	const public, login = ", access: {public: true}}]", ", to: /login}]"
+	for settings, kept := range map[string]string{
+		"rules: [{when: {headers: [X-Key]}" + public:                     "x-key: secret",
+		"rules: [{when: {headers: ['X-K*=sec*']}" + public:               "x-key: secret",
+		"rules: [{when: {not: {headers: [X-Key]}}" + public:              "x-key: secret",
+		"rules: [{when: {cookies: [session]}" + public:                   "cookie: a=1; session=2",
+		"redirects: [{when: {not: {cookies: [session]}}" + login:         "cookie: a=1; session=2",
+		"rules: [{when: {headers: [X-Key=other], cookies: [b]}" + public: "",
+		"redirects: [{path: /old" + login:                                "",
+		// This rule applies, so the request has a combined route.
+		"rules: [{when: {not: {headers: [X-Other]}}, cache: {bypass: true}}]": "x-other: 1",
+	} {
+		r := requestWith(t, settings)
+		r.Fields = parseFields(sent)
+		r.DropConnectionFields()
+		want(t, settings, formatFields(Drop(r.Fields, "connection")), kept)
+	}
+}

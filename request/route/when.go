@@ -149,6 +149,12 @@ func (w *when) matches(path string, r *Request) bool {
 	return w.required.matchesAll(path, r) && (w.excluded.empty || !w.excluded.matchesAny(path, r))
 }
 
+// noticesHeaders reports whether one of r's headers or cookies matches a condition, even one under `not`.
+func (w *when) noticesHeaders(r *Request) bool {
+	return hasField(w.required.headers, r) || hasCookie(w.required.cookies, r) ||
+		hasField(w.excluded.headers, r) || hasCookie(w.excluded.cookies, r)
+}
+
 func (c *conditions) matchesAll(path string, r *Request) bool {
 	return c.empty || (!c.checksPath || c.hasPath(path, nil)) &&
 		(c.methods == nil || c.hasMethod(r.Method)) &&
