@@ -137,3 +137,26 @@ func readReference(b []byte) (body []byte, err error) {
 	}
 	return nil, io.ErrUnexpectedEOF
 }
+
+func TestBufferGrowsWithWhatHasArrived(t *testing.T) {
+	section := bodyOfSize(32_000)
+	whole := frame(frameHeaders, section)
+	for _, step := range []int{5, 1200, len(whole)} {
+		in := input{buf: make([]byte, bufferBytes), sectionLen: -1}
+		source := &shortReader{whole, step}
+		block, err := in.readHeadersFrame(nil, len(section))
+		for err == errWouldBlock {
+			arrived := len(whole) - len(source.rest)
+			if err := in.fill(source.Read); err != nil {
+				t.Fatal(err)
+			}
+			if limit := max(bufferBytes, bufferGrowth*arrived); len(in.buf) > limit {
+				t.Fatalf("the buffer has %d bytes after %d have arrived, want at most %d", len(in.buf), arrived, limit)
+			}
+			block, err = in.readHeadersFrame(nil, len(section))
+		}
+		if err != nil || !bytes.Equal(block, section) {
+			t.Errorf("in reads of %d bytes: got %d bytes and %v, want the whole section", step, len(block), err)
+		}
+	}
+}
