@@ -49,9 +49,11 @@ func (r *request) send(wait bool) error {
 		r.x.BodyBytesWritten = r.copiedBodyBytes
 		r.out = r.out[:0]
 		if len(r.uncopiedBody) > 0 {
+			r.markResponseStarted()
 			return errWouldBlock
 		}
 	} else {
+		r.markResponseStarted()
 		if _, err := r.write(r.out); err != nil {
 			return err
 		}

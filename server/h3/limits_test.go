@@ -3,6 +3,7 @@ package h3
 // limits_test.go exceeds each limit and checks its counter.
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -264,6 +265,27 @@ func TestResetFlood(t *testing.T) {
 			}
 			if n := e.stats.Resets.Load(); n <= resetAllowance {
 				t.Errorf("%d resets counted", n)
+			}
+		})
+	}
+}
+
+// A link checker reads the header of each response, and closes it.
+func TestClosingResponsesEarlyIsNotAFlood(t *testing.T) {
+	for _, path := range []string{"/100000", "/h/"} {
+		runInSynctest(t, func(t *testing.T, n *network) {
+			body := bodyOfSize(100_000)
+			e := start(t, setup{network: n, handler: func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(body) }})
+			request := headersFrame(getFields(path)...)
+			newRawConn(t, e.dial()).sendRequest(request).response()
+			c := newRawConn(t, e.dial(smallWindows))
+			for range resetAllowance + 10 {
+				s := c.sendRequest(request)
+				s.readHeader()
+				s.CancelRead(codeRequestCancelled)
+			}
+			if err := context.Cause(c.q.Context()); err != nil {
+				t.Errorf("%s: the connection ended with %v, want it open", path, err)
 			}
 		})
 	}
