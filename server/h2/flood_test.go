@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -50,9 +51,10 @@ var floods = []flood{
 	{"unknown frames", floodUnknown, nil, uncheckedFrame(0x77, 0, 0), 900},
 	{"rapid reset", floodReset, nil, func(w *rawConn) {
 		n := w.nextID()
-		uncheckedFrame(http2.FrameHeaders, 5, n, plainRequest...)(w)
+		uncheckedFrame(http2.FrameHeaders, 4, n, plainRequest...)(w) // the handler waits for the body
 		uncheckedFrame(http2.FrameRSTStream, 0, n, 0, 0, 0, 8)(w)
 	}, 150},
+	{"resets of a closed stream", floodWindow, openStream, uncheckedFrame(http2.FrameRSTStream, 0, 1, 0, 0, 0, 8), 900},
 	{"made you reset by WINDOW_UPDATE", floodReset, nil, func(w *rawConn) {
 		n := w.nextID()
 		uncheckedFrame(http2.FrameHeaders, 4, n, plainRequest...)(w)
@@ -165,6 +167,40 @@ func TestLateWindowUpdatesAreNotAFlood(t *testing.T) {
 	readUntil(w, func(f *http2.DataFrame) bool { return f.StreamEnded() })
 	if n := e.stats.Floods[floodWindow].Load(); n != 0 {
 		t.Errorf("%d floods counted", n)
+	}
+}
+
+// A link checker reads the header of each hit, and closes it. OkHttp repeats its reset for DATA in flight.
+func TestClosingHitsEarlyIsNotAFlood(t *testing.T) {
+	o := cachedSetup(t, sizedOrigin)
+	warmCache(t, start(t, o).h2cClient(), "/a-10", "/a-2000")
+	runInSynctest(t, o, func(t *testing.T, e *testServer) {
+		for _, path := range []string{"/a-10", "/a-2000"} { // one is complete, the other parked
+			w := e.dial(t, http2.Setting{ID: http2.SettingInitialWindowSize, Val: 100})
+			for range 2 * resetBurst {
+				id := w.nextID()
+				w.get(id, path)
+				readUntil(w, func(f *http2.HeadersFrame) bool { return f.StreamID == id })
+				for range 3 {
+					w.send(func() error { return w.framer.WriteRSTStream(id, http2.ErrCodeCancel) })
+				}
+			}
+		}
+		if n := e.stats.Parked.Load(); n != 2*resetBurst {
+			t.Errorf("%d hits were parked, want %d", n, 2*resetBurst)
+		}
+	})
+}
+
+// Each window size in a SETTINGS frame is applied to every open stream.
+func TestSettingsPerFrameAreLimited(t *testing.T) {
+	e := start(t, setup{})
+	windows := slices.Repeat([]http2.Setting{{ID: http2.SettingInitialWindowSize, Val: 1000}}, 65)
+	readUntil(e.dial(t, windows[:64]...), (*http2.SettingsFrame).IsAck)
+
+	reason, _ := e.dial(t, windows...).waitClosed()
+	if n := e.stats.Floods[floodSettings].Load(); reason != http2.ErrCodeEnhanceYourCalm || n != 1 {
+		t.Errorf("65 settings: got %v and %d floods, want ENHANCE_YOUR_CALM and 1", reason, n)
 	}
 }
 
