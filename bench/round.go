@@ -8,7 +8,7 @@ import (
 )
 
 // exactTopics are counted or computed, so their figures are not rounded.
-var exactTopics = []string{"crawlers", "small-machines", "failover", "heap", "hitratio", "steering"}
+var exactTopics = []string{"crawlers", "small-machines", "failover", "neighbours", "heap", "hitratio", "steering"}
 
 // exactRows matches the names of rows with counts.
 var exactRows = regexp.MustCompile(`origin requests|failed requests|^purges|^receipts`)

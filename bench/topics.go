@@ -80,6 +80,7 @@ func allBenchmarkTopics(s *suite) []*benchmarkTopic {
 		{name: "burst", title: "Many new connections at once", extraServers: fresh, customMeasure: measureBurst},
 		{name: "overload", title: "A rush of visitors", note: overloadNote, customMeasure: measureOverload},
 		{name: "failover", title: "Origins that fail", note: failoverNote, customMeasure: measureFailover},
+		{name: "neighbours", title: "Sites and clients that take all they can", note: neighboursNote, customMeasure: measureNeighbours},
 		{name: "live", title: "A live stream", customMeasure: measureLive},
 		{name: "latency", title: "Latency of hits", note: latencyNote, extraServers: fresh, customMeasure: measureLatency},
 		{name: "heap", title: "Memory for each object", extraServers: fresh[:1], customMeasure: measureHeap},
