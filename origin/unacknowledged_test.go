@@ -157,7 +157,7 @@ func TestRequestWithoutAnotherEndpointUsesUnacknowledgedConnection(t *testing.T)
 		if err != nil {
 			t.Fatal(err)
 		}
-		lease.Observe(pool.Outcome{Failed: true}) // ejects b
+		lease.Observe(pool.Outcome{Kind: pool.NoConnection}) // ejects b
 		lease.Done()
 		answer := o.post()
 		eventually(t, "the request is sent", func() bool {

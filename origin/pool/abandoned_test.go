@@ -11,7 +11,7 @@ func abandon(t *testing.T, p *Pool, hint Hint, patience time.Duration) string {
 	t.Helper()
 	l := pick(t, p, hint)
 	time.Sleep(patience)
-	l.Observe(Outcome{Latency: patience, Canceled: true, Abandoned: true})
+	l.Observe(Outcome{Kind: Abandoned, Latency: patience})
 	l.Done()
 	return l.Address()
 }
@@ -73,7 +73,7 @@ func TestAbandonedTrialsReopenTheBreaker(t *testing.T) {
 			outcome := outcomeSuccess
 			if l.Address() == "a:1" {
 				trials++
-				outcome = Outcome{Latency: 2 * time.Second, Canceled: true, Abandoned: true}
+				outcome = Outcome{Kind: Abandoned, Latency: 2 * time.Second}
 			}
 			time.Sleep(outcome.Latency)
 			l.Observe(outcome)

@@ -7,8 +7,8 @@ import (
 )
 
 var (
-	outcomeConnClosed = Outcome{Latency: time.Millisecond, Failed: true, Connected: true}                 // connection closed without a response
-	outcome503        = Outcome{Latency: time.Millisecond, Failed: true, Connected: true, Answered: true} // or another error status
+	outcomeConnClosed = Outcome{Kind: NoResponse, Latency: time.Millisecond}  // connection closed without a response
+	outcome503        = Outcome{Kind: BadResponse, Latency: time.Millisecond} // or another error status
 )
 
 func hintForURL(url uint64) Hint { return Hint{User: User{URL: url}} }

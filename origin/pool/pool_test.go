@@ -73,7 +73,7 @@ func state(t *testing.T, p *Pool, address string) EndpointState {
 
 var (
 	outcomeSuccess = Outcome{Latency: time.Millisecond}
-	outcomeFailure = Outcome{Latency: time.Millisecond, Failed: true}
+	outcomeFailure = Outcome{Kind: NoConnection, Latency: time.Millisecond}
 )
 
 func TestRoundRobinIsExactAndSmooth(t *testing.T) {
@@ -148,7 +148,7 @@ func TestEWMAAvoidsSlowAndFailing(t *testing.T) {
 			case "a:1":
 				o.Latency = 500 * time.Millisecond
 			case "b:1":
-				o = Outcome{Failed: true}
+				o = Outcome{Kind: NoConnection}
 			}
 			l.Observe(o)
 			l.Done()

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-var outcomeTimeout = Outcome{Latency: 5 * time.Second, Failed: true}
+var outcomeTimeout = Outcome{Kind: NoConnection, Latency: 5 * time.Second}
 
 func standbyConfig() Config {
 	cfg := staticConfig(2)
@@ -183,7 +183,7 @@ func TestOverdueTrialTakesAnyRequest(t *testing.T) {
 }
 
 func TestOverdueTrialsLoseFewRequests(t *testing.T) {
-	gaveUp := Outcome{Latency: time.Second, Canceled: true}
+	gaveUp := Outcome{Kind: Canceled, Latency: time.Second}
 	for name, tt := range map[string]struct {
 		gap    time.Duration
 		result Outcome
@@ -288,7 +288,7 @@ func TestTrialsDuringAnOutageDelayFewRequests(t *testing.T) {
 					}
 					if err == nil {
 						time.Sleep(tt.failAfter)
-						l.Observe(Outcome{Latency: tt.failAfter, Failed: true})
+						l.Observe(Outcome{Kind: NoConnection, Latency: tt.failAfter})
 						l.Done()
 					}
 				}()

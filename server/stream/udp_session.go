@@ -180,7 +180,7 @@ func (u *udpSession) checkError(err error) {
 func (u *udpSession) reportSuccess(latency time.Duration) {
 	if !u.successReported {
 		u.successReported = true
-		u.lease.Observe(pool.Outcome{Latency: latency})
+		u.lease.Observe(pool.Outcome{Kind: pool.Success, Latency: latency})
 	}
 }
 
@@ -213,7 +213,7 @@ func (u *udpSession) reportMissingReply() {
 	others.Avoid = []string{u.lease.Address()}
 	if u.stream.pool.HasAlternative(others) {
 		u.stream.stats.EndpointFailures.Add(1)
-		u.lease.Observe(pool.Outcome{Failed: true, Connected: true})
+		u.lease.Observe(pool.Outcome{Kind: pool.NoResponse})
 	}
 }
 

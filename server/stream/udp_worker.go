@@ -180,7 +180,7 @@ func (w *udpWorker) pickForPacket(s *stream, key flow) *pool.Lease {
 	switch u := w.sessions[key]; {
 	case u == nil:
 	case u.successReported:
-		lease.Observe(pool.Outcome{})
+		lease.Observe(pool.Outcome{Kind: pool.Success})
 	default:
 		lease.Done()
 		choice.AvoidTrial = true
