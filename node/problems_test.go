@@ -65,6 +65,8 @@ func TestOriginProblems(t *testing.T) {
 	wantProblems(t, problemsFor("", failing), "degraded | origin web: 10.0.0.1:80 failed its last health check | timeout")
 	wantProblems(t, problemsFor("", last), "critical | origin web is down | 10.0.0.2:80: the last 9 requests failed")
 	last.LastError, open.LastError = "status 503", "connection refused"
+	last.LastFault = pool.Fault{Kind: pool.FaultStatus, Status: 503}
+	open.LastFault = pool.Fault{Kind: pool.FaultRefused}
 	wantProblems(t, problemsFor("", last), "critical | origin web is down | 10.0.0.2:80 responds with 503")
 	wantProblems(t, problemsFor("", open), "critical | origin web is down | 10.0.0.3:80 refuses connections")
 	wantProblems(t, problemsFor("", open, down), "critical | origin web is down | 10.0.0.4:80: health check fails: answered 500")

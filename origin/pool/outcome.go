@@ -26,8 +26,9 @@ type Outcome struct {
 	Latency time.Duration
 	// Status is the status of the HTTP response, even if it is no failure; 0 if there is none.
 	Status int
-	// Err is the failure, for operators. It may be nil.
-	Err error
+	// Err and Fault describe a failure to operators. They may be unset.
+	Err   error
+	Fault Fault
 }
 
 func (o Outcome) isFailure() bool { return o.Kind != Success && !o.isCanceled() }

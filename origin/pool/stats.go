@@ -43,6 +43,7 @@ type EndpointState struct {
 	Up         bool
 	Probed     bool
 	ProbeError string // error of the last probe; "" if it passed
+	ProbeFault Fault  // its cause
 	ProbedAt   time.Time
 	Since      time.Time
 	Breaker    string
@@ -52,6 +53,7 @@ type EndpointState struct {
 	Failures   uint64
 	InRow      int           // failures since the last success
 	LastError  string        // error of the last failed request; "" if unknown
+	LastFault  Fault         // its cause
 	FailedAt   time.Time     // of that request
 	Latency    time.Duration // peak EWMA at the last request; a failure counts as at least 1s
 	Share      float64       // fraction of its weight in effect: below 1 in slow start, 0 while down or open
@@ -101,7 +103,7 @@ func (p *Pool) State() State {
 			Up: e.healthy, Probed: e.probed, ProbeError: e.probeErr, ProbedAt: e.probedAt, FailedAt: e.failedAt, Since: e.healthChangedAt,
 			Breaker: e.breaker.state.String(), Active: e.inflight, Requests: e.picks, Failures: e.failures, InRow: e.failureStreak.length, LastError: errorText(e.lastErr),
 			Latency: e.latency.value, Share: p.effectiveWeight(now, e) / max(float64(*e.spec.Weight), 1),
-			FailingSince: e.failureStreak.began,
+			FailingSince: e.failureStreak.began, LastFault: e.lastFault, ProbeFault: e.probeFault,
 		}
 		if e.breaker.state == breakerOpen {
 			state.OpenUntil = e.breaker.openUntil

@@ -141,7 +141,7 @@ func (s *stream) hint(client netip.Addr) pool.Hint {
 func (s *stream) reportFailure(lease *pool.Lease, err error, after time.Duration) {
 	s.stats.EndpointFailures.Add(1)
 	s.warn("stream: cannot reach an endpoint", "endpoint", lease.Address(), "err", err)
-	lease.Observe(pool.Outcome{Kind: pool.NoConnection, Latency: after, Err: err})
+	lease.Observe(pool.Outcome{Kind: pool.NoConnection, Latency: after, Err: err, Fault: pool.FaultOf(err)})
 }
 
 // counts is a map of counters from which zero entries are deleted.
