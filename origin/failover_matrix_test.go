@@ -7,6 +7,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net/http"
+	"net/netip"
 	"os"
 	"strconv"
 	"strings"
@@ -31,6 +32,7 @@ const (
 
 	requestsPerSecond = 20
 	requestsPerPlay   = 60 * requestsPerSecond
+	visitorCount      = 10
 	slowAfter         = 2 * time.Second
 	longPatience      = 25 * time.Second
 	shortPatience     = 3 * time.Second
@@ -275,7 +277,7 @@ func (c cell) sendTraffic(ctx context.Context, n *network, transport *origin.Tra
 			began := time.Now()
 			ctx, cancel := context.WithTimeout(ctx, c.setup.patience())
 			defer cancel()
-			status := visit(ctx, transport, method, target, hasFallback)
+			status := visit(ctx, transport, i, method, target, hasFallback)
 			if status != http.StatusOK && possible {
 				failures.Add(1)
 			}
@@ -289,10 +291,11 @@ func (c cell) sendTraffic(ctx context.Context, n *network, transport *origin.Tra
 	return int(failures.Load()), int(delays.Load())
 }
 
-// visit returns the status that a visitor gets.
-func visit(ctx context.Context, transport *origin.Transport, method, target string, hasFallback bool) int {
+// visit returns the status that the i-th request gets. The visitors take turns.
+func visit(ctx context.Context, transport *origin.Transport, i int, method, target string, hasFallback bool) int {
 	r, _ := http.NewRequestWithContext(ctx, method, "http://site.example/", nil) // the arguments are valid
-	from := &message.Request{Route: new(route.Route)}
+	visitor := netip.AddrFrom4([4]byte{198, 51, 100, byte(i % visitorCount)})
+	from := &message.Request{Route: new(route.Route), Client: netip.AddrPortFrom(visitor, 1024)}
 	status := http.StatusBadGateway
 	resp, _, err := transport.Forward(message.OriginRequest{Request: r, From: from, Origin: "o", Target: target})
 	if err == nil {

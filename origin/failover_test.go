@@ -32,11 +32,11 @@ func withStandby(t *testing.T, test func(t *testing.T, n *network, transport *or
 func failuresInBurst(t *testing.T, transport *origin.Transport, method string, count int) int32 {
 	var failures atomic.Int32
 	var requests sync.WaitGroup
-	for range count {
+	for i := range count {
 		requests.Go(func() {
 			ctx, cancel := context.WithTimeout(t.Context(), longPatience)
 			defer cancel()
-			if visit(ctx, transport, method, "/", false) != http.StatusOK {
+			if visit(ctx, transport, i, method, "/", false) != http.StatusOK {
 				failures.Add(1)
 			}
 		})
@@ -91,8 +91,9 @@ func TestPrimaryLosesItsTraffic(t *testing.T) {
 		state      serverState
 		secondsMax int // of failed requests, out of 55
 	}{
-		"clients give up first": {setup{standby: true, impatient: true}, hanging, 20},
-		"the API has one URL":   {setup{standby: true, oneURL: true}, "503", 3},
+		"clients give up first":   {setup{standby: true, impatient: true}, hanging, 20},
+		"the API has one URL":     {setup{standby: true, oneURL: true}, "503", 3},
+		"only health checks work": {setup{standby: true, impatient: true, health: true}, stuck, 20},
 	} {
 		got := cell{tt.setup, event{steps: "5:a:" + string(tt.state)}}.play(t).failed
 		if limit := tt.secondsMax * requestsPerSecond; got > limit {
