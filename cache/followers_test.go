@@ -163,3 +163,27 @@ func TestOneBackgroundRevalidationPerKey(t *testing.T) {
 		}
 	})
 }
+
+func TestFollowerIsSparedItsLeadersLargeHeader(t *testing.T) {
+	withFixture(t, func(t *testing.T, b *fixture) {
+		b.setOrigin(func(r *http.Request) (*http.Response, error) {
+			time.Sleep(time.Second)
+			if r.Header.Get("X-Large") != "" {
+				return nil, message.ErrHeaderTooLarge
+			}
+			return originResponse(200, http.NoBody, 0, "Cache-Control", "max-age=60")(r)
+		})
+		var clients sync.WaitGroup
+		large := message.Field{Name: "x-large", Value: "1"}
+		leader := b.startGet(&clients, new(recorder), "/a", large)
+		alike := b.startGet(&clients, new(recorder), "/a", large)
+		follower := b.startGet(&clients, new(recorder), "/a")
+		clients.Wait()
+		if follower.status != http.StatusOK {
+			t.Errorf("the follower got %d, want 200", follower.status)
+		}
+		if leader.status < 400 || alike.status < 400 {
+			t.Errorf("the requests with a large header got %d and %d, want errors", leader.status, alike.status)
+		}
+	})
+}

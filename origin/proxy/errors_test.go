@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"edgecdn/internal/ticket"
+	"edgecdn/request/message"
 	"edgecdn/request/route"
 )
 
@@ -43,6 +44,12 @@ func TestErrorResponses(t *testing.T) {
 		{
 			name: "outage page", policy: route.Policy{Response: rules, Fallback: route.Fallback{Page: page, Status: 503}}, reply: reply{err: errRefused},
 			result: "503 sorry", header: headers{"proxy-status": "edge; error=connection_refused", "cache-control": "no-store", "content-length": "5", "x-app": "1"},
+		},
+		{
+			name: "a large header is no outage", policy: route.Policy{Fallback: route.Fallback{Page: page, Status: 503}},
+			reply:  reply{err: errors.Join(message.ErrHeaderTooLarge, fetchError{"http_request_error", 431, 0})},
+			result: "431 431 Request Header Fields Too Large: the request's header is too large for the origin\n",
+			header: headers{"proxy-status": "edge; error=http_request_error", "cache-control": "no-store"},
 		},
 		{
 			name:   "no rule makes a ticket storable",
