@@ -120,13 +120,19 @@ func (n *network) dial(ctx context.Context, s *server) (net.Conn, error) {
 		default:
 			near, far := net.Pipe()
 			go n.serve(s, far)
-			return tcpPipe{near}, nil
+			return tcpPipe{near, far}, nil
 		}
 	}
 }
 
-// tcpPipe fails like a TCP connection.
-type tcpPipe struct{ net.Conn }
+// tcpPipe is the client's end of a pipe. It fails like a TCP connection.
+type tcpPipe struct {
+	net.Conn
+	far net.Conn
+}
+
+// IsClosed replaces a look at the socket. A pipe refuses deadlines once either end is closed, and the server has none.
+func (p tcpPipe) IsClosed() bool { return p.far.SetDeadline(time.Time{}) != nil }
 
 func (p tcpPipe) Write(b []byte) (int, error) {
 	n, err := p.Conn.Write(b)
