@@ -100,11 +100,13 @@ func (o *operator) kubectl(t *testing.T, args string, patterns ...string) string
 	return o.run(t, "kubectl -n "+o.namespace+" "+args, patterns...)
 }
 
-// initialize runs edge init, and moves the overlay to the operator's namespace.
+// initialize runs edge init, and moves the overlay to the operator's namespace. edge gives up on the origin before
+// the test's client gives up on edge, so that a hang shows which of them was waiting.
 func (o *operator) initialize(t *testing.T, script string) {
 	t.Helper()
 	o.run(t, script)
 	o.replace(t, "kustomization.yaml", "namespace: edge\n", "namespace: "+o.namespace+"\n")
+	o.replace(t, "edge.yaml", "web: {url: ", "web: {header_timeout: 20s, url: ")
 }
 
 func (o *operator) path(file string) string { return o.dir + "/" + overlay + "/" + file }
