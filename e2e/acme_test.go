@@ -137,3 +137,31 @@ func writeSelfSigned(t *testing.T, dir string) (cert, key string) {
 	writeFile(t, key, string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: secret})))
 	return cert, key
 }
+
+// The guide's example gets a wildcard on a single node, for a domain whose DNS is hosted elsewhere.
+func TestACMEWildcardOfTheGuide(t *testing.T) {
+	full(t)
+	edgeDNS := freeAddress(t)
+	resolver := startResolver(t, edgeDNS)
+	ca := startCA(t, resolver, freeAddress(t), freeAddress(t), longLifetime)
+	testCA := `ca: "` + ca.directoryURL + `", ca_root: "` + ca.root + `", resolvers: ["` + resolver + `"], `
+	example := strings.NewReplacer(
+		`":80"`, `"{http}"`,
+		`":443"`, `"{https}"`,
+		"192.0.2.1:53", edgeDNS,
+		"acme: {", "acme: {"+testCA,
+		"acme.example.com", "cdn.example",
+		"example.com", "delegated.example",
+	).Replace(yamlFromGuide(t, "tls.md", "delegate: acme.example.com"))
+	n, _ := startConfigured(t, "data: {data}\nadmin: {listen: \"{admin}\"}\n"+example)
+	for _, name := range []string{"any.delegated.example", "delegated.example"} {
+		eventuallyWithin(t, 4*waitTimeout, "a certificate for "+name, func() bool {
+			conn, err := tls.Dial("tcp", n.https, &tls.Config{ServerName: name, InsecureSkipVerify: true})
+			if err != nil {
+				return false
+			}
+			defer conn.Close()
+			return conn.ConnectionState().PeerCertificates[0].VerifyHostname(name) == nil
+		})
+	}
+}

@@ -11,7 +11,7 @@ import (
 )
 
 // The examples of docs/guides/caching.md work as described. Each configures one host, and a host without
-// settings shows the default behaviour. The tests of package node send the requests for "browser" and "cookie".
+// settings shows the default behaviour. The tests of package node send the requests for the other hosts.
 func TestCachingGuide(t *testing.T) {
 	t.Parallel()
 	var requested sync.Map
@@ -34,7 +34,8 @@ func TestCachingGuide(t *testing.T) {
 	}))
 	defer origin.Close()
 
-	names := []string{"login", "ttl", "browser", "cookie", "tracking", "missing", "stale"}
+	names := []string{"login", "excluded", "ttl", "everything", "browser", "cookie", "tracking", "device", "language",
+		"missing", "errors", "stale"}
 	examples := regexp.MustCompile("(?ms)^```yaml\n(.*?)^```$").FindAllStringSubmatch(readText(t, "../docs/guides/caching.md"), -1)
 	if len(examples) != len(names) {
 		t.Fatalf("the guide has %d examples, want %d", len(examples), len(names))

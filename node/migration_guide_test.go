@@ -55,6 +55,13 @@ var migrationCases = map[string][]string{
 	"`map $http_accept $backend { ~application/ld\\+json api; }`": {
 		"GET /a | Accept: text/html > 200 | X-Origin: web", "GET /a | Accept: application/ld+json > 200 | X-Origin: api", "GET /a | Accept: text/html > 200 | X-Origin: web | Cache-Status: *hit*"},
 
+	"`reverse_proxy /api/* localhost:9001`":                 {"GET /api/a > 200 | X-Origin: api | saw GET /api/a"},
+	"`handle_path /api/* { reverse_proxy localhost:9001 }`": {"GET /api/a > 200 | X-Origin: api | saw GET /a"},
+	"`root * /var/www` and `file_server`":                   {"GET /a.html > 200 | saw www/a.html", "GET /b > 404"},
+	"`redir https://example.com{uri} permanent`":            {"GET /a?b=1 > 301 | Location: https://example.com/a?b=1"},
+	"`header X-Frame-Options DENY`":                         {"GET /a > 200 | X-Frame-Options: DENY"},
+	"`header_up X-Real-IP {remote_host}`":                   {"GET /a > 200 | saw x-real-ip: 127.0.0.1"},
+
 	"`if (req.url ~ \"^/admin\") { return (pass); }`":      {"GET /admin/a > 200 | Cache-Status: *fwd=bypass*", "GET /administer > 200 | Cache-Status: *stored*"},
 	"`if (req.http.Cookie ~ \"SESS\") { return (pass); }`": {"GET /a | Cookie: SESSab=1 > 200 | Cache-Status: *fwd=bypass*", "GET /a | Cookie: a=1 > 200 | Cache-Status: *stored*"},
 	"`unset req.http.Cookie;` but for one":                 {"GET /a | Cookie: session=1; lang=de > 200 | saw cookie: lang=de", "GET /a | Cookie: lang=de > 200 | Cache-Status: *hit*"},
