@@ -106,6 +106,8 @@ func typeDisplayName(typ reflect.Type) string {
 		return "duration"
 	case typ == reflect.TypeFor[unit.Bytes]():
 		return "size"
+	case typ == reflect.TypeFor[unit.Rate]():
+		return "rate"
 	}
 	switch typ.Kind() {
 	case reflect.Pointer:

@@ -67,6 +67,8 @@ func scalarSchema(typ reflect.Type) *jsonschema.Schema {
 		return either(text(`^ *([0-9]*\.?[0-9]+ *(ns|[uµμ]s|ms|msec|s|secs?|seconds?|m|mins?|minutes?|h|hrs?|hours?|d|days?|w|weeks?) *)+$|^0$`), &jsonschema.Schema{Const: 0})
 	case typ == reflect.TypeFor[unit.Bytes]():
 		return either(text(`^ *[0-9]+(\.[0-9]+)? *([kKmMgGtT][iI]?)?[bB]? *$`), &jsonschema.Schema{Type: "integer", Minimum: "0"})
+	case typ == reflect.TypeFor[unit.Rate]():
+		return text(`^ *[0-9]+(\.[0-9]+)? *[mMgG]([bB][iI][tT][sS]?(/[sS]([eE][cC])?)?|bps|b/s) *$`)
 	case typ.Kind() == reflect.String:
 		return &jsonschema.Schema{Extras: map[string]any{"type": []string{"string", "number", "boolean"}}}
 	case typ.Kind() == reflect.Bool:
@@ -215,6 +217,30 @@ func txtarFile(t *testing.T, file, name string) []byte {
 	}
 	t.Fatalf("%s has no %s", file, name)
 	return nil
+}
+
+func TestSchemaAndParseAgreeOnRates(t *testing.T) {
+	s := compileSchema(t)
+	config := func(rate string) []byte {
+		return []byte(`server: {http: [":80"], limits: {bandwidth: ` + rate + `}}
+origins: {web: {url: "http://127.0.0.1:81"}}
+hosts: [{names: ["*"], origin: web}]`)
+	}
+	for rate, valid := range map[string]bool{
+		"1Gbit": true, "1 Gbit/s": true, "1Gbps": true, "500mbit": true, "2.5 GBit/s": true, "20Mb/s": true,
+		"100MB": false, "100MBps": false, "1G": false, "1000": false, "0": false,
+	} {
+		if err := s.Validate(schemaInstance(t, config(rate))); (err == nil) != valid {
+			t.Errorf("the schema gives %v for %s, want valid: %v", err, rate, valid)
+		}
+		if _, err := Parse("f", config(rate), environment("")); (err == nil) != valid {
+			t.Errorf("Parse gives %v for %s, want valid: %v", err, rate, valid)
+		}
+	}
+	const want = "f:1: server.limits.bandwidth: 19Mbit is out of range: use 20Mbit to 1000Gbit"
+	if _, err := Parse("f", config("19Mbit"), environment("")); err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("Parse gives %v, want %q", err, want)
+	}
 }
 
 // Both the schema and Parse reject structural mistakes.

@@ -32,6 +32,7 @@ import (
 	"edgecdn/cluster"
 	"edgecdn/config"
 	"edgecdn/dnsgeo"
+	"edgecdn/internal/unit"
 	"edgecdn/origin"
 	"edgecdn/origin/pool"
 	"edgecdn/origin/proxy"
@@ -61,6 +62,7 @@ func startNode(t *testing.T, origin http.HandlerFunc) (n *node, data string) {
 		t.Fatal(err)
 	}
 	cfg.Server.AccessLog.Format = "off"
+	cfg.Server.Limits.Bandwidth = unit.Gbit // it has a metric of its own
 	for name, o := range cfg.Origins {
 		o.Pool.Tickets = true // it has metrics of its own
 		cfg.Origins[name] = o

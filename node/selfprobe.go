@@ -110,7 +110,8 @@ func (n *node) probeH3Listener(ctx context.Context, address, serverName string) 
 // overloadRefusals counts the handshakes that were refused because the node was full.
 func (n *node) overloadRefusals() uint64 {
 	refused := &n.server.Stats().Gate.ConnectionsRefused
-	return refused[gate.Overloaded].Load() + refused[gate.TooManyHandshakesPerSecond].Load()
+	return refused[gate.Overloaded].Load() + refused[gate.TooManyHandshakesPerSecond].Load() +
+		refused[gate.UplinkFull].Load()
 }
 
 // acceptsConnection reports whether a listener accepts a connection. A reset counts as success: the

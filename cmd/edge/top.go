@@ -109,14 +109,7 @@ func (c *topCmd) print(stdout io.Writer, o *view.Overview, noListReason string, 
 		o.Rate, formatBytes(int64(o.ByteRate)), pluralize(o.Connections, "connection"), pluralize(int64(o.Errors), "error")))
 	w.printRow(fmt.Sprintf("from cache %s of requests, %s of bytes; p99 hit %.1f ms, fetch %.1f ms", percent(o.HitRatio+o.SharedRatio), percent(o.ByteHitRatio), o.HitLatency.P99, o.FetchLatency.P99))
 	w.printRow()
-	w.printRow(headingWithCount("NODE", rows, len(o.Nodes)), "STATE", "REQUESTS/S", "FROM CACHE", "OUT/S", "TO PEERS/S", "MEMORY", "DISK", "CPU")
-	for _, n := range o.Nodes[:min(len(o.Nodes), rows)] {
-		if s := n.State; s != nil {
-			w.printRow(n.Name, s.Phase, oneDecimal(n.Rate), percent(n.HitRatio+n.SharedRatio), formatBytes(int64(n.ByteRate)), formatBytes(int64(n.PeerByteRate)), formatBytes(s.Memory.Bytes), formatBytes(s.Disk.Bytes), percent(n.CPU))
-		} else {
-			w.printRow(n.Name, n.Missing, "-", "-", "-", "-", "-", "-", "-")
-		}
-	}
+	printNodeTraffic(w, o.Nodes, rows)
 	w.printRow()
 	w.printRow(headingWithCount("HOST", rows, len(o.Hosts)), "REQUESTS/S", "FROM CACHE", "OUT/S", "ERRORS/S")
 	for _, h := range o.Hosts[:min(len(o.Hosts), rows)] {
@@ -128,6 +121,33 @@ func (c *topCmd) print(stdout io.Writer, o *view.Overview, noListReason string, 
 		return
 	}
 	c.printList(w, o.Top[c.By])
+}
+
+// printNodeTraffic shows at most rows nodes. The last column exists only if some node knows its uplink.
+func printNodeTraffic(w tableWriter, nodes []view.Node, rows int) {
+	heading := []string{headingWithCount("NODE", rows, len(nodes)), "STATE", "REQUESTS/S", "FROM CACHE", "OUT/S",
+		"TO PEERS/S", "MEMORY", "DISK", "CPU"}
+	if slices.ContainsFunc(nodes, func(n view.Node) bool { return n.State != nil && n.State.UplinkLoad != nil }) {
+		heading = append(heading, "UPLINK")
+	}
+	w.printRow(heading...)
+	for _, n := range nodes[:min(len(nodes), rows)] {
+		w.printRow(nodeTrafficCells(&n)[:len(heading)]...)
+	}
+}
+
+func nodeTrafficCells(n *view.Node) []string {
+	s := n.State
+	if s == nil {
+		return []string{n.Name, n.Missing, "-", "-", "-", "-", "-", "-", "-", "-"}
+	}
+	uplink := "-"
+	if s.UplinkLoad != nil {
+		uplink = percent(*s.UplinkLoad)
+	}
+	return []string{n.Name, s.Phase, oneDecimal(n.Rate), percent(n.HitRatio + n.SharedRatio),
+		formatBytes(int64(n.ByteRate)), formatBytes(int64(n.PeerByteRate)), formatBytes(s.Memory.Bytes),
+		formatBytes(s.Disk.Bytes), percent(n.CPU), uplink}
 }
 
 func (c *topCmd) printList(w tableWriter, rows []view.Row) {

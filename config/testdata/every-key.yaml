@@ -54,6 +54,7 @@ server:
     handshakes: 2000
     handshake_rate: 500
     handshake_rate_per_prefix: 50
+    bandwidth: 1Gbit
     drain_delay: 5s
     drain_timeout: 1m
     restart_timeout: 10m

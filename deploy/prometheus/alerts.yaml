@@ -143,6 +143,15 @@ groups:
           summary: >-
             {{ with printf "edge:node:info{instance=%q}" $labels.instance | query }}{{ first . | label "node" }}{{ else }}{{ $labels.instance }}{{ end }}
             refuses connections: {{ $labels.limit }}
+      - alert: EdgeUplinkFull
+        expr: avg_over_time(edge_uplink_load[5m]) >= 0.85
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            the uplink of
+            {{ with printf "edge:node:info{instance=%q}" $labels.instance | query }}{{ first . | label "node" }}{{ else }}{{ $labels.instance }}{{ end }}
+            is full
       - alert: EdgePanics
         expr: increase(edge_panics_total[1h]) > 0
         labels: {severity: warning}

@@ -151,6 +151,17 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a, limit: connections}
             exp_annotations: {summary: "a refuses connections: connections"}
+  - name: a full uplink, and one with a burst
+    interval: 30s
+    input_series:
+      - {series: 'edge_uplink_load{instance="a"}', values: "1x20 0.8 1x20"}
+      - {series: 'edge_uplink_load{instance="b"}', values: "0.3x22 1x8 0.3x10"}
+    alert_rule_test:
+      - alertname: EdgeUplinkFull
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations: {summary: "the uplink of a is full"}
   - name: damaged cache directories
     interval: 1m
     input_series:

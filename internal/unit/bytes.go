@@ -1,4 +1,4 @@
-// Package unit parses and formats the sizes and durations used in configuration files.
+// Package unit parses and formats the sizes, rates and durations used in configuration files.
 package unit
 
 import (

@@ -74,7 +74,6 @@ func TestHandshakeRateCountsAsLoad(t *testing.T) {
 	}
 }
 
-// The limits are those in the guide to rushes.
 func TestOneNetworkAboveItsHandshakeRateAddsNoLoad(t *testing.T) {
 	simulateNode(t, 1, func(t *testing.T, n *simulatedNode) {
 		n.SetLimits(Limits{HandshakeRate: 10, HandshakeRatePerPrefix: 4})
