@@ -90,10 +90,10 @@ func measureOverload(ctx context.Context, s *suite, t *benchmarkTopic) (*result,
 
 // writeCrowdFiles writes the origin's files.
 func (s *suite) writeCrowdFiles() error {
-	noise := make([]byte, 110e3)
+	noise := make([]byte, crowdPartBytes)
 	rand.Read(noise)
 	err := os.MkdirAll(s.dir+"/www", 0o755)
-	for path, size := range map[string]int{"/1kB": 1e3, crowdPage: 30e3, crowdPart: 110e3} {
+	for path, size := range map[string]int{"/1kB": 1e3, crowdPage: crowdPageBytes, crowdPart: crowdPartBytes} {
 		err = errors.Join(err, os.WriteFile(s.dir+"/www"+path, noise[:size], 0o600))
 	}
 	return err
@@ -111,7 +111,7 @@ func (s *suite) measureRush(ctx context.Context, c *overloadCase) (figures []flo
 	defer s.stopProcessesFrom(len(s.processes))
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	srv, err := s.startRushedServer(ctx, l, c.server)
+	srv, err := s.startRushedServer(ctx, l, c.server, networkEdgeConfig)
 	if err != nil {
 		return nil, err
 	}
@@ -135,7 +135,7 @@ func (s *suite) measureRush(ctx context.Context, c *overloadCase) (figures []flo
 }
 
 // startRushedServer starts an origin and a server with one thread on the far host, and fills the server's cache.
-func (s *suite) startRushedServer(ctx context.Context, l *link.Link, name string) (*process, error) {
+func (s *suite) startRushedServer(ctx context.Context, l *link.Link, name, edgeConfig string) (*process, error) {
 	err := errors.Join(l.Near.Do(tuneTCP), l.Far.Do(tuneTCP), s.startFarOrigin(ctx, &l.Far))
 	if err != nil {
 		return nil, err
@@ -144,7 +144,7 @@ func (s *suite) startRushedServer(ctx context.Context, l *link.Link, name string
 		err = s.startNginxOn(ctx, &l.Far, nginxCacheServerBlock, "443")
 	} else {
 		settings := strings.NewReplacer("{origin}", `url: "http://127.0.0.1:8080"`, "{site}", "cache", "{http3}", "true")
-		err = s.startOn(ctx, &l.Far, "443", 1, settings.Replace(networkEdgeConfig), "env", "GOMAXPROCS=1 "+s.edgePath+" serve --config {dir}/config")
+		err = s.startOn(ctx, &l.Far, "443", 1, settings.Replace(edgeConfig), "env", "GOMAXPROCS=1 "+s.edgePath+" serve --config {dir}/config")
 	}
 	if err != nil {
 		return nil, err

@@ -3,6 +3,7 @@ package main
 // overload_crowd.go sends new visitors to a page, whatever happens to earlier ones. Each has a connection of its own.
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -22,22 +23,23 @@ import (
 )
 
 const (
-	crowdPage, crowdPart = "/30kB", "/110kB"
-	crowdParts           = 20
-	parseTime            = 50 * time.Millisecond // between the page and its parts
-	patience             = 10 * time.Second
-	reloadsMax           = 2
+	crowdPage, crowdPart           = "/30kB", "/110kB"
+	crowdPageBytes, crowdPartBytes = 30e3, 110e3
+	crowdParts                     = 20
+	parseTime                      = 50 * time.Millisecond // between the page and its parts
+	patience                       = 10 * time.Second
+	reloadsMax                     = 2
 	// tcpDelay is how long a browser waits for QUIC before it also tries TCP.
 	tcpDelay = 300 * time.Millisecond
-	lanes    = 254
 )
 
 // A dialer connects from an address of host to the far host. The connection lasts until ctx ends.
 type dialer func(ctx context.Context, host *link.Host, from net.IP) (http.RoundTripper, error)
 
 type crowd struct {
-	host *link.Host
-	dial dialer
+	host  *link.Host
+	dial  dialer
+	parts int // of a page; 0 means crowdParts
 
 	mu       sync.Mutex
 	began    time.Time
@@ -106,7 +108,7 @@ func (c *crowd) visitAndReload(ctx context.Context, n int) {
 // attempt records a visit of visitor n.
 func (c *crowd) attempt(ctx context.Context, n int) error {
 	began := time.Now()
-	err := c.visit(ctx, link.LaneAddress(byte(1+n%lanes)))
+	err := c.visit(ctx, link.VisitorAddress(n))
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.attempts = append(c.attempts, attempt{began.Sub(c.began), time.Since(began), err})
@@ -146,7 +148,7 @@ func (c *crowd) visit(ctx context.Context, from net.IP) error {
 	}
 	<-time.After(parseTime)
 	var parts errgroup.Group
-	for i := range crowdParts {
+	for i := range cmp.Or(c.parts, crowdParts) {
 		parts.Go(func() error { return get(fmt.Sprint(crowdPart, "?", i)) })
 	}
 	return parts.Wait()

@@ -44,3 +44,24 @@ func TestRefusedVisitorsReload(t *testing.T) {
 		}
 	})
 }
+
+func TestUsefulShareOfAnUplink(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &crowd{dial: func(context.Context, *link.Host, net.IP) (http.RoundTripper, error) { return slowServer{}, nil }}
+		got := c.fillLink(t.Context(), 0.5, 10*time.Minute)
+		if got.usefulPercent < 45 || got.usefulPercent > 55 || got.medianSeconds != 2.05 {
+			t.Errorf("half the link's rate gives %+v, want about 50 %% in 2.05 s", got)
+		}
+	})
+}
+
+// A node admits an address again that it has admitted before.
+func TestEachVisitorHasAnAddressOfItsOwn(t *testing.T) {
+	addresses := map[string]bool{}
+	for n := range 2000 {
+		addresses[link.VisitorAddress(n).String()] = true
+	}
+	if len(addresses) != 2000 {
+		t.Errorf("2000 visitors have %d addresses, want one each", len(addresses))
+	}
+}

@@ -79,6 +79,7 @@ func allBenchmarkTopics(s *suite) []*benchmarkTopic {
 		},
 		{name: "burst", title: "Many new connections at once", extraServers: fresh, customMeasure: measureBurst},
 		{name: "overload", title: "A rush of visitors", note: overloadNote, customMeasure: measureOverload},
+		{name: "uplink", title: "A full uplink", note: uplinkNote, customMeasure: measureUplink},
 		{name: "failover", title: "Origins that fail", note: failoverNote, customMeasure: measureFailover},
 		{name: "neighbours", title: "Sites and clients that take all they can", note: neighboursNote, customMeasure: measureNeighbours},
 		{name: "live", title: "A live stream", customMeasure: measureLive},

@@ -1,7 +1,7 @@
 // Package link emulates a wide-area link between two network namespaces, packet by
 // packet: delay, a rate, a drop-tail queue and seeded loss. It requires root and ip(8).
 //
-// The near host has 254 addresses. Each is a lane with its own queue and loss pattern,
+// The last byte of the near host's address selects one of 254 lanes. Each has its own queue and loss pattern,
 // so trials can run concurrently.
 package link
 
@@ -27,6 +27,12 @@ const inFlightMax = 1 << 15
 // LaneAddress returns the near host's address for lane n.
 func LaneAddress(n byte) net.IP { return net.IPv4(198, 18, 0, n) }
 
+// VisitorAddress returns an address of the near host for visitor n. Visitors use the lanes in turn.
+func VisitorAddress(n int) net.IP {
+	const lanes = 254
+	return net.IPv4(198, 18, byte(n/lanes), byte(1+n%lanes))
+}
+
 // Profile describes a link, which is the same in both directions.
 type Profile struct {
 	RoundTrip time.Duration
@@ -34,6 +40,7 @@ type Profile struct {
 	Queue     time.Duration // a packet that would wait longer is dropped
 	Loss      float64       // the fraction of packets that are lost at random
 	BBR       bool          // TCP defaults to BBR instead of CUBIC
+	Shared    bool          // all lanes are one, like the uplink of the far host
 	// InitialWindow is the number of packets that TCP sends before the first acknowledgement. 0 is Linux's default, 10.
 	InitialWindow int
 }
@@ -68,8 +75,8 @@ type Link struct {
 func New(p Profile) (*Link, error) {
 	l, route := &Link{profile: p}, p.route()
 	if err := errors.Join(
-		l.Near.create("addr add "+NearAddress+" dev wan\nroute add local 198.18.0.0/24 dev lo\nroute add "+FarAddress+route),
-		l.Far.create("addr add "+FarAddress+" dev wan\nroute add 198.18.0.0/24"+route),
+		l.Near.create("addr add "+NearAddress+" dev wan\nroute add local 198.18.0.0/16 dev lo\nroute add "+FarAddress+route),
+		l.Far.create("addr add "+FarAddress+" dev wan\nroute add 198.18.0.0/16"+route),
 	); err != nil {
 		l.Close()
 		return nil, err
@@ -133,6 +140,9 @@ func (l *Link) forward(from, to *Host, laneOffset int) {
 			continue
 		}
 		number := buffer[laneOffset]
+		if l.profile.Shared {
+			number = 1
+		}
 		path := lanes[number]
 		if path == nil {
 			path = &lane{random: rand.New(rand.NewPCG(uint64(number), uint64(laneOffset))), inFlight: make(chan packet, inFlightMax)}
