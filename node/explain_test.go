@@ -3,6 +3,7 @@ package node
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"edgecdn/admin/view"
 )
@@ -15,6 +16,13 @@ hosts: [{names: [a.test], origin: web, routes: [{path: /bypassed, cache: {bypass
 		stored   = " | X-Say: :status: 301; Location: "
 		unstored = " | X-Say: :status: 301; Cache-Control: ; Location: "
 	)
+	fetched := 0
+	fetch := func(lines ...string) {
+		t.Helper()
+		s.expect("a.test", lines...)
+		fetched += len(lines)
+		s.awaitRecorded(fetched)
+	}
 	expectLoop := func(url string, want bool) {
 		t.Helper()
 		e := s.explain(view.ExplainQuery{URL: url, Method: "GET"})
@@ -24,27 +32,43 @@ hosts: [{names: [a.test], origin: web, routes: [{path: /bypassed, cache: {bypass
 	}
 	for _, path := range []string{"/page", "/page?a=1", "/bypassed"} {
 		for range 2 { // the second request finds a hit-for-miss mark
-			s.expect("a.test", "GET "+path+unstored+"http://a.test"+path+" > 301")
+			fetch("GET " + path + unstored + "http://a.test" + path + " > 301")
 			expectLoop("http://a.test"+path, true)
 		}
-		s.expect("a.test", "GET "+path+" | X-Say: Cache-Control: > 200")
+		fetch("GET " + path + " | X-Say: Cache-Control: > 200")
 		expectLoop("http://a.test"+path, false)
 	}
 
-	s.expect("a.test", "HEAD /head"+unstored+"/head > 301")
+	fetch("HEAD /head" + unstored + "/head > 301")
 	expectLoop("http://a.test/head", true)
 
-	s.expect("a.test", "GET /stored"+stored+"/stored > 301", "GET /stored > 301"+wantCacheHit)
-	expectLoop("http://a.test/stored", true)
-
-	s.expect("a.test", "GET /moved"+unstored+"/moved/ > 301", "GET /moved-for-good"+stored+"/new > 301")
+	fetch("GET /moved"+unstored+"/moved/ > 301", "GET /moved-for-good"+stored+"/new > 301")
 	expectLoop("http://a.test/moved", false)
 	expectLoop("http://a.test/moved-for-good", false)
 
 	// The origin redirects to HTTPS, which is right for one scheme and a loop for the other.
-	s.expect("a.test",
+	fetch(
 		"GET /secure"+https+unstored+"https://a.test/secure > 301",
 		"GET /secure"+stored+"https://a.test/secure > 301")
 	expectLoop("https://a.test/secure", true)
 	expectLoop("http://a.test/secure", false)
+
+	fetch("GET /stored" + stored + "/stored > 301")
+	s.expect("a.test", "GET /stored > 301"+wantCacheHit)
+	expectLoop("http://a.test/stored", true)
+}
+
+// awaitRecorded waits until edge logs lists that many requests. A client has its response a moment earlier.
+func (s *ruleSite) awaitRecorded(requests int) {
+	s.t.Helper()
+	for start := time.Now(); time.Since(start) < time.Minute; <-time.After(time.Millisecond) {
+		tail, err := s.view.Tail(view.Filter{}, "", requests, 0)
+		if err != nil {
+			s.t.Fatal(err)
+		}
+		if len(tail.Poll(s.t.Context()).Requests) == requests {
+			return
+		}
+	}
+	s.t.Fatalf("want %d recent requests", requests)
 }
