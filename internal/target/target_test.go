@@ -33,6 +33,21 @@ func TestCanonical(t *testing.T) {
 	}
 }
 
+func TestWithoutSingleDots(t *testing.T) {
+	for raw, want := range map[string]string{
+		"/./":                "/",
+		"/a/./././b/./c":     "/a/b/c",
+		"/.//./a":            "//a",
+		"/a/./b?to=/./c":     "/a/b?to=/./c",
+		"/./../%2e/.;/a./.b": "/../%2e/.;/a./.b",
+		"/a/.?b/./":          "/a/.?b/./",
+	} {
+		if got := WithoutSingleDots(raw); got != want {
+			t.Errorf("WithoutSingleDots(%q) = %q, want %q", raw, got, want)
+		}
+	}
+}
+
 func TestCanonicalAllocatesNothing(t *testing.T) {
 	b := []byte("http://www.example.com/caf%C3%A9/100%?q=a%20b")
 	if n := testing.AllocsPerRun(100, func() { Canonical("/caf%C3%A9/100%?q=a%20b"); Rewrite(b, 7) }); n != 0 {
