@@ -50,7 +50,17 @@ func MayRefuseChangedTarget(r *message.Request, status int) bool {
 	if status != http.StatusBadRequest && status != http.StatusUnauthorized && status != http.StatusForbidden {
 		return false
 	}
-	return !target.IsCanonical(r.Path()) || (IsSignedLink(r) && string(AppendFetchTarget(nil, r)) != r.Target)
+	if IsSignedLink(r) && string(AppendFetchTarget(nil, r)) != r.Target {
+		return true
+	}
+	return !target.IsCanonical(r.Path()) && !isWrongPassword(r, status)
+}
+
+// isWrongPassword reports whether status refuses r's Basic login, which does not cover the path.
+func isWrongPassword(r *message.Request, status int) bool {
+	login, _ := r.Field("authorization")
+	scheme, _, _ := strings.Cut(login, " ")
+	return status == http.StatusUnauthorized && strings.EqualFold(scheme, "basic")
 }
 
 func isLinkParameter(name string) bool {
