@@ -4,7 +4,12 @@ import (
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/base64"
+	"fmt"
+	"net/http"
+	"strings"
 	"testing"
+
+	"edgecdn/request/route"
 )
 
 const (
@@ -58,4 +63,37 @@ hosts:
 	mac.Write([]byte("POST /post 4000000000"))
 	link := "/post?expires=4000000000&sig=" + base64.RawURLEncoding.EncodeToString(mac.Sum(nil))
 	s.expect("signed.test", "POST "+link+" | X-HTTP-Method-Override: DELETE > 200"+lostOverride)
+}
+
+func TestMethodOverrideSurvivesManyCombinationsOfRules(t *testing.T) {
+	const rules = 11 // a host caches half of their combinations
+	text := `origins: {web: {url: "WEB"}}
+hosts:
+  - names: [a.test]
+    origin: web
+    rules:
+`
+	for i := range rules {
+		text += fmt.Sprintf("      - {when: {query: [p%d]}, response: {set: {X-Rule: r%[1]d}}}\n", i)
+	}
+	s := startRuleSite(t, text+"      - {when: {methods: [PUT]}, respond: {status: 403}}")
+	matched, err := s.matchRoute("a.test", "/post")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var query string
+	for combination := range 1 << rules {
+		var names []string
+		for i := range rules {
+			if combination&(1<<i) != 0 {
+				names = append(names, fmt.Sprintf("p%d=1", i))
+			}
+		}
+		query = strings.Join(names, "&")
+		if _, err := matched.Apply(&route.Request{Method: http.MethodGet, Target: "/post?" + query}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s.expect("a.test", "POST /post?"+query+" | X-HTTP-Method-Override: DELETE > 200 | X-Rule: r10"+sawOverride,
+		"POST /post?"+query+" | X-HTTP-Method-Override: PUT > 200"+lostOverride)
 }
