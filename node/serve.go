@@ -103,8 +103,8 @@ func (n *node) run(ctx context.Context, cfg *config.Config, hangups <-chan os.Si
 func (n *node) beginServing(hangups <-chan os.Signal) *restartSocket {
 	commands := n.listenForRestarts()
 	n.restarts.sockets.CloseUnused()
-	if err := n.dataDir.writeAdminAddr(n.admin.Addr()); err != nil { // a full disk must not prevent serving
-		n.log.Warn("cannot write the admin address to the data directory: pass --admin to commands", "err", err)
+	if n.restarts.predecessor != nil { // a start has already done this
+		n.recordAdminAddr()
 	}
 	_ = n.dataDir.allocatePurgeHead() // a restart checks again
 	n.state.setPhase(phaseServing)
@@ -118,6 +118,13 @@ func (n *node) beginServing(hangups <-chan os.Signal) *restartSocket {
 		n.tellPredecessorToDrain()
 	}
 	return commands
+}
+
+// recordAdminAddr lets commands find the node through its data directory. A full disk must not prevent serving.
+func (n *node) recordAdminAddr() {
+	if err := n.dataDir.writeAdminAddr(n.admin.Addr()); err != nil {
+		n.log.Warn("cannot write the admin address to the data directory: pass --admin to commands", "err", err)
+	}
 }
 
 // close releases the resources that the start acquired. It also works if that failed partway.

@@ -1,0 +1,45 @@
+package node
+
+import (
+	"io"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"edgecdn/config"
+)
+
+func TestCommandsFindANodeThatIsStarting(t *testing.T) {
+	dir := t.TempDir()
+	file := filepath.Join(dir, "edge.yaml")
+	text := "data: " + dir + `
+admin: {listen: "127.0.0.1:0"}
+server: {http: ["127.0.0.1:0"]}
+hosts: [{names: [a.test], origin: published}]`
+	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	cfg, err := config.Load(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	n := &node{logLevel: new(slog.LevelVar), log: slog.New(slog.DiscardHandler), logWriter: newLogWriter(io.Discard)}
+	n.tasks = newTasks()
+	n.dataDir, err = lockDataDir(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer n.dataDir.release()
+	defer n.close()
+	defer n.tasks.stop()
+
+	cfg.Hosts[0].Names = nil // ends the start at its first step
+	if n.start(cfg) == nil {
+		t.Fatal("the start has succeeded, want it to stop early")
+	}
+	got, err := os.ReadFile(filepath.Join(dir, AddrFile))
+	if want := n.admin.Addr() + "\n"; string(got) != want {
+		t.Errorf("%s has %q (%v), want %q", AddrFile, got, err, want)
+	}
+}
