@@ -16,6 +16,9 @@ delv bind9-dnsutils validation of signed answers by delv
 dig bind9-dnsutils end-to-end tests with dig
 kdig knot-dnsutils end-to-end tests with kdig
 unbound unbound validation of signed answers by a resolver
+apt-ftparchive apt-utils the test of an apt repository
+gpg gpg the test of an apt repository
+gpg-agent gpg-agent the test of an apt repository
 systemd-analyze systemd tests of the systemd units'
 full_needs='gcc gcc the race detector
 promtool prometheus tests of the alert rules and dashboards
@@ -42,6 +45,8 @@ dnsperf dnsperf layer 4 tests with DNS
 iperf3 iperf3 layer 4 tests with iperf3
 gtlsserver ngtcp2-server layer 4 tests with QUIC
 qemu-aarch64 qemu-user the test of the arm64 binary
+dnf dnf the test of an RPM repository
+createrepo_c createrepo-c the test of an RPM repository
 rpm rpm tests of the packages'
 kubernetes_needs='containerd containerd tests on Kubernetes
 runc runc tests on Kubernetes

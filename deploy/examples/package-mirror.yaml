@@ -1,5 +1,6 @@
-# A mirror of apt, npm, Go, Maven, conda and Helm packages. Files that have a version in their path are
+# A mirror of apt, RPM, npm, Go, Maven, conda and Helm packages. Files that have a version in their path are
 # kept for a month; the indexes that list them stay current. Set each url to the upstream server.
+# For apt and dnf, see docs/guides/packages.md.
 server:
   http: [":80"] # https: docs/guides/tls.md
 origins:
@@ -9,17 +10,25 @@ origins:
   maven: {url: "http://127.0.0.1:9003", host_from: url}
   conda: {url: "http://127.0.0.1:9004", host_from: url}
   helm: {url: "http://127.0.0.1:9005", host_from: url}
+  rpm: {url: "http://127.0.0.1:9006", host_from: url}
 hosts:
   - names: [apt.example.com]
     origin: apt
     methods: [GET]
-    cache:
+    cache: &signed_index
       key: {only: true} # what is cached is fetched without cookies
-      # By type, because with rules for paths edge would refuse the "/./" of flat repositories.
-      freshness:
-        - {types: [application/vnd.debian.binary-package, application/x-debian-package], lifetime: 720h, force: true}
-        # InRelease and Packages must belong to one release, so each request revalidates them.
-        - {lifetime: 0s, force: true}
+      # InRelease and Packages must belong to one release, so each request revalidates them.
+      freshness: [{lifetime: 0s, force: true}]
+    rules:
+      - when: {path: [/**.deb, /**.udeb, /**.ddeb]}
+        cache: &immutable {freshness: [{lifetime: 720h, force: true}]}
+  - names: [rpm.example.com]
+    origin: rpm
+    methods: [GET]
+    cache: *signed_index # repomd.xml must match repomd.xml.asc
+    rules:
+      - when: {path: [/**.rpm, /**.drpm]}
+        cache: *immutable
   - names: [npm.example.com]
     origin: npm
     methods: [GET, POST] # npm audit uses POST
@@ -29,7 +38,7 @@ hosts:
       stale_if_error: 24h
     rules:
       - when: {path: [/**.tgz]}
-        cache: &immutable {freshness: [{lifetime: 720h, force: true}]}
+        cache: *immutable
   - names: [go.example.com]
     origin: go
     methods: [GET]
