@@ -9,10 +9,12 @@ import (
 	"testing"
 )
 
-// runSpareHandlers requests protected bodies that are too large for inline hits, while all handlers wait for
-// the origin. Stored ones must be served. Those that need a fetch or a check of a password must get 503.
+// runSpareHandlers requests protected bodies that are too large for inline hits, while the origin's whole
+// share of the handlers waits for it. Stored ones must be served. Those that need a fetch or a check of a
+// password must get 503.
 func runSpareHandlers(t *testing.T, program string) {
-	const seed, handlers = 3, 64 // one node
+	const seed = 3 // one node
+	const handlers, originShare = 64, 57
 	t.Run("spare handlers", func(t *testing.T) {
 		r := newComboRound(t, seed, new(counterMap))
 		r.addNodes(program)
@@ -28,7 +30,8 @@ func runSpareHandlers(t *testing.T, program string) {
 				s.await("no hit", func() bool { return s.send(memberA.withProtocol(protocol)).isHit() })
 			}
 		}
-		defer slow.holdHandlers(handlers)()
+		release := sync.OnceFunc(slow.holdHandlers(originShare))
+		defer release()
 		for _, s := range protected {
 			for _, protocol := range comboProtocols {
 				s.probeSpares(protocol)
@@ -36,6 +39,7 @@ func runSpareHandlers(t *testing.T, program string) {
 			s.purgeBy("tag purge")
 			s.wantNoHandler(memberA)
 		}
+		release()
 		r.checkNodes()
 	})
 }
@@ -58,14 +62,16 @@ func newSpareSite(r *comboRound) *comboSite {
 	return s
 }
 
-// holdHandlers sends requests that the origin holds until release is called.
+// holdHandlers sends requests that the origin holds until release is called. They come from eight visitors,
+// because one cannot use up its origin's share.
 func (s *comboScenario) holdHandlers(count int) (release func()) {
 	n := s.site.round.nodes[0].node
 	awaitMetric(s.site.round.t, n, 0, "edge_handlers")
 	var all sync.WaitGroup
 	released := make(chan struct{})
-	for range count {
-		v := s.newProbe(memberA.withProtocol("h1").withMethod(http.MethodPost, "a"))
+	for i := range count {
+		visitor := comboProbe{visitorIndex: i % 8}
+		v := s.newProbe(visitor.withProtocol("h1").withMethod(http.MethodPost, "a"))
 		v.beforeOriginResponse = func() { <-released }
 		all.Go(func() { v.run() })
 	}

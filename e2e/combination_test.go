@@ -137,7 +137,7 @@ func runCombination(t *testing.T, program string, seed uint64, coverage *counter
 	})
 }
 
-// checkNodes fails the test if a node has crashed, or has logged released memory.
+// checkNodes fails the test if a node has crashed, has logged released memory, or has not released a share.
 func (r *comboRound) checkNodes() {
 	for _, n := range r.nodes {
 		if !n.running() || metricSum(r.t, n.node, "edge_panics_total") > 0 {
@@ -148,6 +148,7 @@ func (r *comboRound) checkNodes() {
 				r.t.Fatalf("%s logged overwritten memory: %s", n.name, line)
 			}
 		}
+		awaitEmptyLedgers(r.t, n.node)
 	}
 }
 
