@@ -83,7 +83,8 @@ func TestDNSFenced(t *testing.T) {
 }
 
 // overloadRequestCount is a number of concurrent requests above 85 % of a site's limit of 40 handlers.
-const overloadRequestCount = 37
+// It is below one client's share of 36, because that client also fetches pages.
+const overloadRequestCount = 35
 
 // firstAddresses queries a site's DNS server for 100 client subnets near fra, and returns the first
 // address of each answer.
