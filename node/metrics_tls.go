@@ -8,7 +8,7 @@ import (
 )
 
 func (emit emitter) demandFault(fault error) {
-	const help = "1 if the application of acme.ask does not answer or approves every name, or if renewals on demand keep failing."
+	const help = "1 if the application of acme.ask does not answer or approves every name, or if renewals or first orders on demand keep failing."
 	failing := 0.0
 	if fault != nil {
 		failing = 1

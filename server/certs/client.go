@@ -69,6 +69,7 @@ type caSession struct {
 	close         func()
 	retryAfter    time.Time // the Retry-After of a 429 or 503 response
 	caUnavailable bool      // the last response was a 429 or 5xx
+	rateLimited   bool      // the last response was a 429
 }
 
 func (c acmeClient) newSession(s *settings) *caSession {
@@ -88,7 +89,8 @@ func (ca *caSession) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	status, retryAt := resp.StatusCode, parseRetryAfter(resp.Header)
-	ca.caUnavailable = status == http.StatusTooManyRequests || status >= http.StatusInternalServerError
+	ca.rateLimited = status == http.StatusTooManyRequests
+	ca.caUnavailable = ca.rateLimited || status >= http.StatusInternalServerError
 	switch {
 	case retryAt.IsZero():
 	case status == http.StatusTooManyRequests || status == http.StatusServiceUnavailable:
@@ -120,7 +122,7 @@ func (ca *caSession) simplifyError(err error) error {
 		err = fmt.Errorf("the CA reports: %.700s", problem.Error())
 	}
 	if unreachable || ca.caUnavailable || !ca.retryAfter.IsZero() {
-		return unavailableError{err, ca.retryAfter}
+		return unavailableError{error: err, retryAt: ca.retryAfter, isRateLimit: ca.rateLimited}
 	}
 	return err
 }

@@ -5,6 +5,9 @@ import (
 	"crypto/rsa"
 	"crypto/x509"
 	"encoding/pem"
+	"errors"
+	"net/http"
+	"net/http/httptest"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -56,6 +59,21 @@ func TestOrdersArePaced(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestOnly429IsARateLimit(t *testing.T) {
+	for status, want := range map[int]bool{http.StatusTooManyRequests: true, http.StatusServiceUnavailable: false} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Retry-After", "60")
+			w.WriteHeader(status)
+		}))
+		defer server.Close()
+		ca := &caSession{transport: server.Client().Transport}
+		must(ca.RoundTrip(must(http.NewRequest(http.MethodPost, server.URL, nil)))).Body.Close()
+		cause, unavailable := errors.AsType[unavailableError](ca.simplifyError(errors.New("refused")))
+		equal(t, http.StatusText(status)+" makes the CA unavailable", unavailable, true)
+		equal(t, http.StatusText(status)+" is a rate limit", cause.isRateLimit, want)
+	}
 }
 
 func TestInternalNamesNeedAPrivateCA(t *testing.T) {

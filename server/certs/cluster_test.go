@@ -169,7 +169,9 @@ func TestChangedMethodEndsBackoffButNotRetryAfter(t *testing.T) {
 		}
 		advance(10 * time.Second)
 		reload("", 10*time.Second, 1)
-		w.setOrderError(func(string) error { return unavailableError{errors.New("429"), time.Now().Add(10 * time.Minute)} })
+		w.setOrderError(func(string) error {
+			return unavailableError{error: errors.New("429"), retryAt: time.Now().Add(10 * time.Minute)}
+		})
 		reload("a@example.test", 10*time.Second, 2)
 		w.setOrderError(nil)
 		reload("b@example.test", 9*time.Minute, 2)

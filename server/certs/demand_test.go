@@ -3,6 +3,7 @@ package certs
 // First orders on demand. customers_test.go has what happens afterwards.
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,6 +28,7 @@ const (
 type testApplication struct {
 	mu      sync.Mutex
 	status  int // if set, the answer to every question
+	refusal int // if set, it replaces 404
 	left    []string
 	targets []string
 }
@@ -37,6 +39,7 @@ func (a *testApplication) get(ctx context.Context, _, target string) (int, error
 	a.mu.Lock()
 	a.targets = append(a.targets, target)
 	status, hasLeft := a.status, slices.Contains(a.left, name)
+	refusal := cmp.Or(a.refusal, http.StatusNotFound)
 	a.mu.Unlock()
 	switch {
 	case status == hang:
@@ -47,7 +50,13 @@ func (a *testApplication) get(ctx context.Context, _, target string) (int, error
 	case u.Path == askPath && strings.HasPrefix(name, "www") && !hasLeft:
 		return http.StatusOK, nil
 	}
-	return http.StatusNotFound, nil
+	return refusal, nil
+}
+
+func (a *testApplication) refuseWith(status int) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.refusal = status
 }
 
 // set makes the application give one answer to all, or with 0 refuse the customers that have left.

@@ -40,7 +40,8 @@ type failure struct {
 // unavailableError means that the CA is unreachable, failing or rate limiting.
 type unavailableError struct {
 	error
-	retryAt time.Time // its Retry-After, if any
+	retryAt     time.Time // its Retry-After, if any
+	isRateLimit bool      // the status was 429, which may concern the account or only one domain
 }
 
 func (e unavailableError) Unwrap() error { return e.error }

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"maps"
 	"time"
+
+	"golang.org/x/net/idna"
 )
 
 const (
@@ -38,7 +40,7 @@ func (m *Manager) Renew(ctx context.Context, name string, revocation Revocation)
 	s := m.settings.Load()
 	k := s.recordKey(canonicalName(name))
 	if !m.manages(s, k.Name) && !m.ServesOnDemand(k.Name) && !m.MayDemand(k.Name) {
-		return Status{}, ErrUnknownName
+		return Status{}, unknownName(k.Name)
 	}
 	if s.isOnDemand(k.Name) {
 		s.application.forget(k.Name)
@@ -68,6 +70,15 @@ func (m *Manager) Renew(ctx context.Context, name string, revocation Revocation)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.statusLocked(s, k.Name), err
+}
+
+// unknownName returns ErrUnknownName, with the right spelling if the name is international.
+func unknownName(name string) error {
+	ascii, err := idna.Lookup.ToASCII(name)
+	if err != nil || ascii == name {
+		return ErrUnknownName
+	}
+	return fmt.Errorf("%w: write international names in their xn-- form, here %s", ErrUnknownName, ascii)
 }
 
 // revokeRefused handles the certificate of a name that the application refuses, and adds the result to refusal.
