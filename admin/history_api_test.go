@@ -14,6 +14,7 @@ func testHistory(dir string, v *view.View) func() *history.History {
 	h := history.New(history.Config{
 		Dir: dir, Enabled: func() bool { return true }, Rows: v.IntervalRows, Problems: v.OwnProblems,
 		Members: func() []view.Member { return []view.Member{{Name: "a", Self: true}, {Name: "b", Missing: "silent"}} },
+		Origins: func(bool) []history.Origin { return []history.Origin{{Name: "bucket", Requests: 1, Bytes: 9}} },
 		Counters: func(host func(string, view.HostCounters)) view.Counters {
 			host("www.example.com", view.HostCounters{Requests: 1})
 			host("own.example", view.HostCounters{Requests: 2})
@@ -39,6 +40,8 @@ func TestHistoryAPI(t *testing.T) {
 		{"lists=requests", reader, 403, "requests", "/orders"},
 		{"lists=requests&by_node=true", customer, 200, "own.example", "www."},
 		{"", customer, 200, "silent", "problems"},
+		{"", reader, 200, `"origin_gaps"`, "/orders"},
+		{"", customer, 200, "own.example", "origin"},
 		{"host=www.example.com", customer, 403, "may not see", "hosts"},
 		{"lists=secrets", token, 400, "not one of", "hosts"},
 		{"until=soon", token, 400, "such as 12h", "hosts"},

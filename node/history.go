@@ -15,7 +15,8 @@ func (n *node) openHistory(cfg *config.Config) {
 	n.history = history.New(history.Config{
 		Dir: filepath.Join(cfg.Data, "history"), Enabled: func() bool { return *n.reloader.Current().History },
 		Counters: n.viewCounters, Rows: n.view.IntervalRows, Problems: n.view.OwnProblems, Members: n.viewMembers, Log: n.log,
-		Dial: func(ctx context.Context, node, alpn string) (net.Conn, error) { return n.cluster.Dial(ctx, node, alpn) },
+		Origins: n.originTraffic,
+		Dial:    func(ctx context.Context, node, alpn string) (net.Conn, error) { return n.cluster.Dial(ctx, node, alpn) },
 	})
 	start := "start of version " + n.version
 	if !n.dataDir.crashNoticedAt.IsZero() {

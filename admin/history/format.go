@@ -27,6 +27,9 @@ var (
 	errNewerFormat = errors.New("record of a newer release")
 )
 
+// hasTotals reports whether a stored record belongs in the file of totals, and not in that of lists.
+func (r *record) hasTotals() bool { return len(r.rows) == 0 }
+
 func (r *record) text() (b []byte) {
 	line := func(kind string, fields ...any) {
 		b = append(b, kind...)
@@ -38,6 +41,12 @@ func (r *record) text() (b []byte) {
 	line("record", formatVersion, r.Start, r.End, r.peerBytes, r.unreadable)
 	for _, h := range r.hosts {
 		line("host", h.Name, h.Requests, h.Hits, h.ClientErrors, h.ServerErrors, h.Bytes)
+	}
+	if r.hasTotals() {
+		line("origins", r.originUsage.Gap.Start, r.originUsage.Gap.End)
+	}
+	for _, o := range r.originUsage.Origins {
+		line("origin", o.Name, o.Requests, o.Bytes)
 	}
 	for _, p := range r.problems {
 		line("problem", p.Since.Unix(), p.Until.Unix(), p.Level, p.What, p.Detail)
@@ -89,8 +98,9 @@ func (f *fields) seconds() int64 { return min(int64(f.number()), secondsMax) }
 
 // parse replaces r and reuses its slices. It ignores unknown lines, and further fields in a line.
 func (r *record) parse(text string) error {
-	*r = record{hosts: r.hosts[:0], rows: r.rows[:0]}
+	*r = record{hosts: r.hosts[:0], rows: r.rows[:0], originUsage: originUsage{Origins: r.originUsage.Origins[:0]}}
 	var f fields
+	knowsOrigins := false
 	for f.rest = range strings.SplitSeq(text, "\n") {
 		switch f.text() {
 		case "record":
@@ -100,6 +110,11 @@ func (r *record) parse(text string) error {
 			r.Start, r.End, r.peerBytes, r.unreadable = f.seconds(), f.seconds(), f.number(), f.number()
 		case "host":
 			r.hosts = append(r.hosts, Host{f.text(), Counts{f.number(), f.number(), f.number(), f.number(), f.number()}})
+		case "origins":
+			knowsOrigins = true
+			r.originUsage.Gap = span{f.seconds(), f.seconds()}
+		case "origin":
+			r.originUsage.Origins = append(r.originUsage.Origins, Origin{f.text(), f.number(), f.number()})
 		case "problem":
 			f.rest = strings.Clone(f.rest) // problems outlive the text
 			r.problems = append(r.problems, Problem{Since: utc(f.seconds()), Until: utc(f.seconds()), Level: f.text(), What: f.text(), Detail: f.text()})
@@ -112,6 +127,9 @@ func (r *record) parse(text string) error {
 	}
 	if f.invalid || !r.valid() || r.End > r.day().End {
 		return errDamaged
+	}
+	if !knowsOrigins && r.hasTotals() {
+		r.originUsage.Gap = r.span
 	}
 	return nil
 }

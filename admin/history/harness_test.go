@@ -29,6 +29,7 @@ type process struct {
 	counters  map[string]view.HostCounters
 	peerBytes uint64
 	rows      []view.IntervalRow
+	origins   []Origin
 	faults    []view.Problem
 }
 
@@ -53,6 +54,15 @@ func newProcess(t testing.TB, dir string) *process {
 				p.rows = nil
 			}
 			return rows
+		},
+		Origins: func(reset bool) []Origin {
+			p.lock.Lock()
+			defer p.lock.Unlock()
+			origins := slices.Clone(p.origins)
+			if reset {
+				p.origins = nil
+			}
+			return origins
 		},
 		Problems: func() []view.Problem {
 			p.lock.Lock()

@@ -7,6 +7,7 @@
 //	history.go             takes a record every five minutes
 //	record.go format.go    a record, and its encoding
 //	lists.go problems.go   merging top lists and problems
+//	origins.go             what origins sent, and for which time that is unknown
 //	events.go              starts, reloads, large purges and measures
 //	files.go expiry.go     the directory, and what is dropped from it
 //	query.go report.go     one node's answer; the sum of all nodes
@@ -47,6 +48,8 @@ type Config struct {
 	Counters func(host func(name string, c view.HostCounters)) view.Counters
 	// Rows returns the top lists since the last call with reset.
 	Rows func(reset bool) []view.IntervalRow
+	// Origins returns the origins' traffic since the last call with reset.
+	Origins func(reset bool) []Origin
 	// Problems returns this node's current problems.
 	Problems func() []view.Problem
 	Members  func() []view.Member
@@ -149,6 +152,7 @@ func (h *History) current(reset bool) *record {
 		}
 	}).PeerBytes
 	r.peerBytes = peerBytes - h.peerBytesBefore
+	r.originUsage.Origins = h.cfg.Origins(reset)
 	if reset {
 		h.began, h.peerBytesBefore, h.problems, h.events = time.Now(), peerBytes, nil, nil
 		clear(h.eventCounts)
@@ -160,7 +164,8 @@ func (h *History) endInterval() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	r := h.current(true)
-	if !h.cfg.Enabled() || (len(r.hosts)+len(r.rows)+len(r.problems)+len(r.events) == 0 && r.peerBytes == 0) {
+	lines := len(r.hosts) + len(r.originUsage.Origins) + len(r.rows) + len(r.problems) + len(r.events)
+	if !h.cfg.Enabled() || (lines == 0 && r.peerBytes == 0) {
 		return
 	}
 	h.unwritten = append(h.unwritten, r)

@@ -37,6 +37,7 @@ type answer struct {
 	Covered               span
 	Hosts                 []Host
 	PeerBytes, Unreadable uint64
+	Origins               *originUsage // nil from a release before 0.10
 	Series                []Counts
 	Top                   map[string][]Row
 	Problems              []Problem
@@ -135,6 +136,9 @@ func (s *scan) add(r *record) {
 			selected.peerBytes = r.peerBytes
 		}
 	}
+	if q.seesOrigins() {
+		selected.originUsage = r.originUsage
+	}
 	s.hosts = selected.hosts
 	s.sum.add(&selected)
 	// A reduced day is spread evenly over its intervals.
@@ -152,6 +156,7 @@ func (s *scan) add(r *record) {
 func (s *scan) toAnswer(ongoing []Problem) answer {
 	r := s.sum.toRecord()
 	a := answer{Covered: r.span, Hosts: r.hosts, PeerBytes: r.peerBytes, Unreadable: r.unreadable, Series: s.series, Top: map[string][]Row{}, Problems: r.problems, Events: r.events}
+	a.Origins = &r.originUsage
 	for name, list := range s.top {
 		a.Top[name] = list.keepFirst(keysPerQuery)
 	}

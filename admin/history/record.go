@@ -57,24 +57,28 @@ func (s span) day() span {
 // record is what one process saw in one or more whole intervals of a day.
 type record struct {
 	span
-	hosts      []Host
-	peerBytes  uint64
-	problems   []Problem
-	events     []Event
-	rows       []view.IntervalRow
-	unreadable uint64 // damaged records that this one replaces
+	hosts       []Host
+	peerBytes   uint64
+	originUsage originUsage
+	problems    []Problem
+	events      []Event
+	rows        []view.IntervalRow
+	unreadable  uint64 // damaged records that this one replaces
 }
 
 // totals adds up records, except for their top lists. The zero value is empty.
 type totals struct {
 	record
-	hostIndex map[string]int
+	hostIndex   map[string]int
+	originIndex map[string]int
 }
 
 func (t *totals) add(r *record) {
 	if t.hostIndex == nil {
 		t.span, t.hostIndex = r.span, map[string]int{}
+		t.originIndex = map[string]int{}
 	}
+	t.addOrigins(&r.originUsage)
 	t.span, t.peerBytes, t.unreadable = t.union(r.span), t.peerBytes+r.peerBytes, t.unreadable+r.unreadable
 	for position, h := range r.hosts {
 		if position < len(t.hosts) && t.hosts[position].Name == h.Name { // a process keeps the order of its hosts
@@ -94,10 +98,11 @@ func (t *totals) add(r *record) {
 	}
 }
 
-// toRecord returns the sum, with the hosts that sent most first. Do not use t afterwards.
+// toRecord returns the sum, with the hosts and origins that sent most first. Do not use t afterwards.
 func (t *totals) toRecord() *record {
 	r := t.record
 	slices.SortFunc(r.hosts, func(a, b Host) int { return cmp.Or(cmp.Compare(b.Bytes, a.Bytes), cmp.Compare(a.Name, b.Name)) })
+	sortOrigins(r.originUsage.Origins)
 	r.problems, r.events = joinProblems(r.problems), joinEvents(r.events)
 	return &r
 }

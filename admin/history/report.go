@@ -26,6 +26,9 @@ type Report struct {
 	Nodes     []Node           `json:"nodes"`
 	Series    Series           `json:"series"`
 	Top       map[string][]Row `json:"top"`
+	// Origins is nil for one host, and for a token that is limited to hosts. It is too low if there are OriginGaps.
+	Origins    []Origin    `json:"origins,omitzero"`
+	OriginGaps []OriginGap `json:"origin_gaps,omitempty"`
 	// Problems and Events are nil for a token that is limited to hosts.
 	Problems []Problem `json:"problems,omitzero"`
 	Events   []Event   `json:"events,omitzero"`
@@ -79,6 +82,10 @@ func (h *History) Report(ctx context.Context, q Query) *Report {
 	if len(q.AllowedHosts) == 0 {
 		report.Problems, report.Events = sum.problems, sum.events
 	}
+	if q.seesOrigins() {
+		report.Origins = append([]Origin{}, sum.originUsage.Origins...)
+		report.OriginGaps = report.originGaps(answers)
+	}
 	for name, list := range s.top {
 		report.Top[name] = list.keepFirst(keysPerReport)
 	}
@@ -93,6 +100,9 @@ func (s *scan) addAnswer(node string, a *answer) {
 		a.Events[i].Nodes = []string{node}
 	}
 	s.sum.add(&record{span: a.Covered, hosts: a.Hosts, peerBytes: a.PeerBytes, problems: a.Problems, events: a.Events})
+	if a.Origins != nil {
+		s.sum.addOrigins(a.Origins)
+	}
 	for i := range min(len(s.series), len(a.Series)) {
 		s.series[i].add(a.Series[i])
 	}
