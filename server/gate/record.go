@@ -14,6 +14,9 @@ import (
 	"edgecdn/request/message"
 )
 
+// statusClientLeft is logged if the client left before the response header, as nginx does. It is not counted as 4xx.
+const statusClientLeft = 499
+
 // record holds the data of one log line. Its strings point into the request.
 type record struct {
 	time            time.Time // when the header had been read
@@ -43,7 +46,7 @@ type record struct {
 func (x *Exchange) record(took time.Duration) record {
 	r := record{
 		time: x.start, client: x.Request.Client, method: x.Request.Method, scheme: x.Request.Scheme,
-		host: x.Request.Host, target: x.LoggedTarget(), version: x.Version(), status: x.Status,
+		host: x.Request.Host, target: x.LoggedTarget(), version: x.Version(), status: cmp.Or(x.Status, statusClientLeft),
 		bytes: x.BodyBytesWritten, duration: took, timeToFirstByte: x.TimeToFirstByte, outcome: &x.Request.Outcome, aborted: x.Aborted, refusalReason: x.RefusalReason,
 	}
 	if rt := x.Request.Route; rt != nil {

@@ -2,9 +2,13 @@ package gate
 
 import (
 	"fmt"
+	"io"
+	"net/http"
+	"strings"
 	"testing"
 
 	"edgecdn/request/message"
+	"edgecdn/request/relay"
 )
 
 func TestHostStats(t *testing.T) {
@@ -43,5 +47,50 @@ func TestRequestWithoutStatusIsNotAResponse(t *testing.T) {
 	}
 	if n := s.Hosts()[0].Requests[message.HTTP2-1][0].Load(); n != 3 {
 		t.Errorf("%d requests", n)
+	}
+}
+
+func TestRequestWithoutStatusIsLoggedAs499(t *testing.T) {
+	d := testListener(t, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
+	x := serveRequest(t, d, new(fakeStream), message.HTTP2, "GET", nil)
+	r := x.record(0)
+	x.End()
+	if line := string(appendJSON(nil, &r)); !strings.Contains(line, `"status":499,`) {
+		t.Errorf("logged %s, want status 499", line)
+	}
+	if line := string(appendCombined(nil, &r)); !strings.Contains(line, `" 499 - `) {
+		t.Errorf("logged %s, want status 499", line)
+	}
+	if n := d.stats.hosts.get("*", 0).ClientErrors.Load(); n != 0 {
+		t.Errorf("%d client errors are counted, want none", n)
+	}
+}
+
+func TestLongLivedBytesCountOnceAsTheyAreWritten(t *testing.T) {
+	type counts struct{ sent, host, relayed uint64 }
+	for name, c := range map[string]struct {
+		outcome     message.Outcome
+		open, ended counts
+	}{
+		"a download":      {message.Outcome{}, counts{}, counts{10, 10, 0}},
+		"a stream":        {message.Outcome{Lasting: relay.Events}, counts{10, 10, 10}, counts{10, 10, 10}},
+		"a shared stream": {message.Outcome{Lasting: relay.Events, Collapsed: true}, counts{10, 10, 0}, counts{10, 10, 0}},
+	} {
+		d := testListener(t, func(w http.ResponseWriter, _ *http.Request) {
+			io.WriteString(w, "first")
+			io.WriteString(w, "again")
+		})
+		read := func() counts {
+			s := &d.stats
+			return counts{s.BytesSent[message.HTTP2-1].Load(), s.hosts.get("*", 0).Bytes.Load(), s.RelayedBytes()}
+		}
+		x := serveRequest(t, d, new(fakeStream), message.HTTP2, "GET", func(x *Exchange) { x.Request.Outcome = c.outcome })
+		if got := read(); got != c.open {
+			t.Errorf("%s that is open counts %+v, want %+v", name, got, c.open)
+		}
+		x.End()
+		if got := read(); got != c.ended {
+			t.Errorf("%s that has ended counts %+v, want %+v", name, got, c.ended)
+		}
 	}
 }
