@@ -5,10 +5,14 @@ package node
 import (
 	"iter"
 	"sync"
+	"time"
 
 	"edgecdn/admin/history"
 	"edgecdn/origin"
 )
+
+// removedOriginFollowedFor covers requests that began before a reload, such as a download that pauses between slices.
+const removedOriginFollowedFor = time.Hour
 
 // originUsage follows the counters of each origin. It keeps those of a removed origin until its traffic has ended,
 // so that a reload loses nothing. The zero value is ready for use.
@@ -19,7 +23,7 @@ type originUsage struct {
 
 type followedOrigin struct {
 	recorded   history.Origin // the counters at the last reset
-	configured bool
+	configured time.Time      // when it was last seen in the configuration
 }
 
 // follow must see each set of configured origins before a reload replaces it.
@@ -29,14 +33,12 @@ func (u *originUsage) follow(configured iter.Seq2[string, *origin.Stats]) {
 	if u.origins == nil {
 		u.origins = map[*origin.Stats]*followedOrigin{}
 	}
-	for _, o := range u.origins {
-		o.configured = false
-	}
+	now := time.Now()
 	for name, stats := range configured {
 		if u.origins[stats] == nil {
 			u.origins[stats] = &followedOrigin{recorded: history.Origin{Name: name}}
 		}
-		u.origins[stats].configured = true
+		u.origins[stats].configured = now
 	}
 }
 
@@ -45,7 +47,7 @@ func (u *originUsage) traffic(reset bool) (all []history.Origin) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for stats, o := range u.origins {
-		inUse := o.configured || stats.Active.Load() > 0 || stats.ConnectionsOpen.Load() > 0
+		isOpen := stats.Active.Load() > 0 || stats.ConnectionsOpen.Load() > 0
 		before := o.recorded
 		now := history.Origin{Name: before.Name, Requests: stats.Requests.Load(), Bytes: stats.BytesReceived.Load()}
 		if now != before {
@@ -55,7 +57,7 @@ func (u *originUsage) traffic(reset bool) (all []history.Origin) {
 			continue
 		}
 		o.recorded = now
-		if now == before && !inUse {
+		if now == before && !isOpen && time.Since(o.configured) > removedOriginFollowedFor {
 			delete(u.origins, stats)
 		}
 	}

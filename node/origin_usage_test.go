@@ -4,12 +4,16 @@ import (
 	"maps"
 	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"edgecdn/admin/history"
 	"edgecdn/origin"
 )
 
-func TestOriginUsageOutlastsARemoval(t *testing.T) {
+func TestOriginUsageOutlastsARemoval(t *testing.T) { synctest.Test(t, testOriginUsageOutlastsARemoval) }
+
+func testOriginUsageOutlastsARemoval(t *testing.T) {
 	var u originUsage
 	want := func(what string, reset bool, want ...history.Origin) {
 		t.Helper()
@@ -21,10 +25,13 @@ func TestOriginUsageOutlastsARemoval(t *testing.T) {
 	u.follow(maps.All(map[string]*origin.Stats{"app": first}))
 	first.Requests.Add(2)
 	first.BytesReceived.Add(100)
-	first.ConnectionsOpen.Add(1)
 	u.follow(maps.All(map[string]*origin.Stats{"app": second})) // it was removed, and added again
 	want("a query", false, history.Origin{Name: "app", Requests: 2, Bytes: 100})
 	want("the first record", true, history.Origin{Name: "app", Requests: 2, Bytes: 100})
+	want("a paused download", true)
+	first.ConnectionsOpen.Add(1)
+	<-time.After(2 * removedOriginFollowedFor)
+	u.follow(maps.All(map[string]*origin.Stats{"app": second}))
 	want("a silent stream", true)
 	first.BytesReceived.Add(7)
 	first.ConnectionsOpen.Add(-1)
