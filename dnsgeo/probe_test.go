@@ -109,7 +109,7 @@ func TestProbes(t *testing.T) {
 	until("")
 }
 
-// A reload keeps the health state if the nodes' names and addresses are unchanged.
+// A reload keeps the health state if the nodes' addresses are unchanged.
 func TestProbesSurviveAReload(t *testing.T) {
 	var bad atomic.Int32
 	bad.Store(500)
@@ -130,6 +130,49 @@ func TestProbesSurviveAReload(t *testing.T) {
 	if n := r.prober.currentNodes()[0]; n.Excluded != ExcludedByOperator {
 		t.Errorf("taken out: %+v", n)
 	}
+}
+
+func TestEditingNodesKeepsTheirHealth(t *testing.T) {
+	var status atomic.Int32
+	status.Store(200)
+	cfg := probeConfig(t, startHealthServer(t, "127.0.0.1", &status))
+	cfg.Probe.Fail = 3
+	r := newTestResponder(t, cfg, nil)
+	r.prober.probeAll(t.Context())
+	status.Store(500)
+	edit := func(change func()) {
+		t.Helper()
+		change()
+		if err := r.Apply(cfg); err != nil {
+			t.Fatal(err)
+		}
+	}
+	expectExcluded := func(when string, want bool) {
+		t.Helper()
+		for _, n := range r.prober.currentNodes() {
+			if got := n.Excluded != ""; got != want {
+				t.Errorf("%s: %s is excluded: %t, want %t", when, n.Name, got, want)
+			}
+		}
+	}
+	addTwin := func() {
+		twin := cfg.Static[0]
+		twin.Name += "x"
+		cfg.Static = append([]StaticNode{twin}, cfg.Static...)
+	}
+	for range cfg.Probe.Fail {
+		expectExcluded("before the last failed check", false)
+		inFlight := r.prober
+		edit(addTwin)
+		inFlight.probeAll(t.Context())
+	}
+	expectExcluded("after failed checks during reloads", true)
+	edit(addTwin)
+	expectExcluded("after adding a node", true)
+	edit(func() { cfg.Probe.Interval += time.Second })
+	expectExcluded("after changing the probe", true)
+	edit(func() { cfg.Probe.Kind = "off" })
+	expectExcluded("without checks", false)
 }
 
 func TestHealthCountsConsecutiveResults(t *testing.T) {
