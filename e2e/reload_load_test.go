@@ -20,12 +20,12 @@ import (
 const versionedConfig = `server: {http: ["{http}"], https: ["{https}"], access_log: {format: "off"}, limits: {connections: 4VERSION}, h2c: true}
 admin: {listen: "{admin}"}
 data: "{data}"
-origins: {site: {url: "ORIGIN"}}
-hosts: [{names: ["*"], origin: site, response: {set: {X-Version: "VERSION"}}}]
+origins: {siteVERSION: {url: "ORIGIN"}}
+hosts: [{names: ["*"], origin: siteVERSION, response: {set: {X-Version: "VERSION"}}}]
 `
 
 // During 20 reloads under load, or 100 with EDGE_FULL, no request fails, and downloads and a WebSocket
-// continue.
+// continue. Each reload renames the origin.
 func TestReloadsUnderLoad(t *testing.T) {
 	full(t)
 	o := startOrigin(t)
@@ -64,6 +64,8 @@ func TestReloadsUnderLoad(t *testing.T) {
 		c := newClient(t, n, protocol)
 		load.Go(func() { v.runGoodClient(ctx, t, c, &served) })
 	}
+	fetcher := newClient(t, n, "h1")
+	load.Go(func() { requestUncached(ctx, t, fetcher) })
 	watcher := newClient(t, n, "h1")
 	for version := 1; version <= reloads; version++ {
 		writeFile(t, file+".new", n.expandPlaceholders(strings.ReplaceAll(text, "VERSION", fmt.Sprintf("%03d", version))))
@@ -88,5 +90,22 @@ func TestReloadsUnderLoad(t *testing.T) {
 	t.Logf("%d requests answered", served.Load())
 	if got := metric(t, n, "edge_config_reload_failures_total"); got != 0 || served.Load() < 20 {
 		t.Errorf("%v reloads failed, %d requests answered", got, served.Load())
+	}
+}
+
+// requestUncached sends requests that need the origin until ctx ends, or one fails.
+func requestUncached(ctx context.Context, t *testing.T, c *client) {
+	for ctx.Err() == nil {
+		resp, err := c.Do(c.request(t, "POST", "/_origin/echo", nil))
+		if err != nil {
+			t.Errorf("an uncached request: %v", err)
+			return
+		}
+		_, err = io.Copy(io.Discard, resp.Body)
+		resp.Body.Close()
+		if err != nil || resp.StatusCode != 200 {
+			t.Errorf("an uncached request: %s, %v; want 200", resp.Status, err)
+			return
+		}
 	}
 }
