@@ -1,0 +1,151 @@
+package node
+
+// These tests change the configuration while requests are in flight or counted.
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"edgecdn/cache/purged"
+)
+
+// edit replaces text in the site's configuration, and reloads it.
+func (s *ruleSite) edit(from, to string) {
+	s.t.Helper()
+	file := filepath.Join(s.dir, "edge.yaml")
+	text, err := os.ReadFile(file)
+	if err != nil || !bytes.Contains(text, []byte(from)) {
+		s.t.Fatalf("want %q in the configuration: %v", from, err)
+	}
+	s.writeFiles("next.yaml=" + strings.ReplaceAll(string(text), from, to))
+	if err := os.Rename(filepath.Join(s.dir, "next.yaml"), file); err != nil {
+		s.t.Fatal(err)
+	}
+	if err := s.reload(s.t.Context()); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+func (s *ruleSite) purgeHost(host string) {
+	s.t.Helper()
+	if _, err := s.cache.Purges().Purge([]purged.Purge{{Kind: purged.Host, Host: host, At: time.Now()}}); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+// send sends a request such as "GET /a | Cookie: a=1", and returns the response with its body.
+func (s *ruleSite) send(host, line string) (*http.Response, string) {
+	listeners, _ := s.server.Addresses()
+	parts := strings.Split(line, " | ")
+	method, target, _ := strings.Cut(parts[0], " ")
+	req := httptest.NewRequest(method, "http://"+listeners[0]+target, nil)
+	req.Host = host
+	for _, field := range parts[1:] {
+		name, value, _ := strings.Cut(field, ": ")
+		req.Header.Set(name, value)
+	}
+	resp, err := (&http.Transport{DisableKeepAlives: true, DisableCompression: true}).RoundTrip(req)
+	if err != nil {
+		s.t.Errorf("%s: %v", line, err)
+		return new(http.Response), ""
+	}
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	if err != nil {
+		s.t.Errorf("%s: %v", line, err)
+	}
+	return resp, string(body)
+}
+
+func (s *ruleSite) await(what string, ok func() bool) {
+	s.t.Helper()
+	for deadline := time.Now().Add(time.Minute); !ok(); <-time.After(time.Millisecond) {
+		if time.Now().After(deadline) {
+			s.t.Fatalf("not within a minute: %s", what)
+		}
+	}
+}
+
+func (s *ruleSite) awaitFills() {
+	s.t.Helper()
+	s.await("the fills have ended", func() bool { return s.cache.Stats().Fills.Load() == 0 })
+}
+
+func TestChangedRateLimitStartsFull(t *testing.T) {
+	const hourly = "{requests: 24, per: 24h}"
+	s := startRuleSite(t, `origins: {web: {url: "WEB"}}
+hosts: [{names: [a.test], origin: web, access: {rates: [`+hourly+`]}}]`)
+	for _, added := range []string{"{requests: 24, per: 1m}", "{requests: 2, per: 2h}"} { // the second has hourly's interval
+		s.expect("a.test", "GET / > 200", "GET / > 200", "GET / > 200")
+		s.edit(hourly, added+", "+hourly)
+		s.expect("a.test", "GET / > 200")
+		s.edit(added+", ", "")
+	}
+	s.edit(hourly, "{requests: 1, per: 1h}")
+	s.expect("a.test", "GET / > 200", "GET / > 429")
+	s.edit("per: 1h}", "per: 1h}, {requests: 20}")
+	s.expect("a.test", "GET / > 429")
+}
+
+// A visitor waits for another's fetch and needs another variant, so its own fetch begins after the rewrite has changed.
+func TestWaitingRequestWithAReplacedRoute(t *testing.T) {
+	for _, tt := range []struct {
+		name, purge string
+		origin      string // its name after a second reload
+		want        string // for a later visitor
+	}{
+		{name: "a purge", purge: "a.test", want: "/v2/page"},
+		{name: "a purge between two reloads", purge: "a.test", origin: "blue", want: "/v2/page"},
+		{name: "a purge of another host", purge: "b.test", want: "/v1/page"},
+		{name: "a renamed origin", purge: "b.test", origin: "green", want: "/v1/page"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			gate := make(chan struct{})
+			slow := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				select {
+				case <-gate:
+				case <-t.Context().Done():
+				}
+				w.Header().Set("Cache-Control", "max-age=3600")
+				w.Header().Set("Vary", "Accept-Language")
+				io.WriteString(w, r.URL.Path)
+			}))
+			t.Cleanup(slow.Close)
+			s := startRuleSite(t, fmt.Sprintf(`origins: {blue: {url: %q}}
+hosts: [{names: [a.test], origin: blue, rules: [{when: {path: [/page]}, rewrite: {add_prefix: /v1}}]}]`, slow.URL))
+			bodies := make(chan string, 2)
+			visit := func(language string) {
+				_, body := s.send("a.test", "GET /page | Accept-Language: "+language)
+				bodies <- body
+			}
+			go visit("de")
+			s.await("the first visitor fetches", func() bool { return s.cache.Stats().Fills.Load() == 1 })
+			go visit("en")
+			s.await("the second visitor waits", func() bool { return s.cache.Stats().Collapsed.Load() == 1 })
+			s.edit("/v1", "/v2")
+			s.purgeHost(tt.purge)
+			if tt.origin != "" {
+				s.edit("blue", tt.origin)
+			}
+			close(gate)
+			for range 2 {
+				if got := <-bodies; got != "/v1/page" {
+					t.Errorf("a request in flight gets %q, want the old settings' /v1/page", got)
+				}
+			}
+			s.awaitFills()
+			visit("en")
+			if got := <-bodies; got != tt.want {
+				t.Errorf("a later visitor gets %q, want %q", got, tt.want)
+			}
+		})
+	}
+}
