@@ -192,7 +192,8 @@ func generateReference(t *testing.T) []byte {
 	examples, defaults := parseYAML(t, text), parseYAML(t, defaultsOf(t))
 	var blocks []string
 	rows, mapKeys := make(map[string]string), make(map[string][]string)
-	for _, k := range keys(reflector(t).CommentMap) {
+	all := keys(reflector(t).CommentMap)
+	for _, k := range all {
 		if nodeAtPath(examples, k.path()) == nil {
 			t.Errorf("testdata/every-key.yaml has no %s", k.path())
 		}
@@ -202,7 +203,7 @@ func generateReference(t *testing.T) []byte {
 		if rows[k.block] == "" {
 			blocks = append(blocks, k.block)
 		}
-		rows[k.block] += referenceRow(t, k, oneLineYAML(t, nodeAtPath(defaults, k.path())))
+		rows[k.block] += referenceRow(t, k, all, oneLineYAML(t, nodeAtPath(defaults, k.path())))
 		if k.table == "" && strings.HasSuffix(typeDisplayName(k.typ), " map") {
 			mapKeys[k.block] = append(mapKeys[k.block], k.name)
 		}
@@ -240,7 +241,7 @@ var (
 
 // referenceRow returns the table row of a key. actual is its value in a minimal configuration, if it
 // has one.
-func referenceRow(t *testing.T, k key, actual string) string {
+func referenceRow(t *testing.T, k key, all []key, actual string) string {
 	if k.comment == "" || goNamePattern.MatchString(k.comment) {
 		t.Errorf("%s needs a comment for operators, without Go names: editors show it as a tooltip", k.path())
 	}
@@ -263,14 +264,7 @@ func referenceRow(t *testing.T, k key, actual string) string {
 	if k.table != "" {
 		typ = fmt.Sprintf("[%s](#%s)", typ, strings.NewReplacer(".", "", "[]", "").Replace(strings.ToLower(tableTitle(k.table))))
 	}
-	reloadable := "yes"
-	switch {
-	case needsRestart(k.path()):
-		reloadable = "no"
-	case childNeedsRestart(k.path()):
-		reloadable = "partly"
-	}
-	return fmt.Sprintf("|`%s`|%s|%s|%s|%s|\n", k.name, typ, value, reloadable, text)
+	return fmt.Sprintf("|`%s`|%s|%s|%s|%s|\n", k.name, typ, value, reloadableColumn(k, all), text)
 }
 
 // tableTitle returns the heading of a block's table.
@@ -331,18 +325,6 @@ func sameDuration(comment, value string) bool {
 	a, errA := time.ParseDuration(comment)
 	b, errB := time.ParseDuration(value)
 	return errA == nil && errB == nil && a == b
-}
-
-// restartOnlyKeys is restartKeys plus the keys that other packages refuse to reload.
-var restartOnlyKeys = append([]string{"store.disk[].path", "server.unix_mode", "server.early_data"}, restartKeys...)
-
-func needsRestart(path string) bool {
-	return slices.ContainsFunc(restartOnlyKeys, func(r string) bool { return path == r || isBelow(path, r) })
-}
-
-// childNeedsRestart reports whether a key below path needs a restart.
-func childNeedsRestart(path string) bool {
-	return slices.ContainsFunc(restartOnlyKeys, func(r string) bool { return isBelow(r, path) })
 }
 
 func isBelow(path, block string) bool {

@@ -34,9 +34,12 @@ func (s *ruleSite) edit(from, to string) {
 	}
 }
 
-func (s *ruleSite) purgeHost(host string) {
+func (s *ruleSite) purgeHost(host string) { s.applyPurge(purged.Purge{Kind: purged.Host, Host: host}) }
+
+func (s *ruleSite) applyPurge(p purged.Purge) {
 	s.t.Helper()
-	if _, err := s.cache.Purges().Purge([]purged.Purge{{Kind: purged.Host, Host: host, At: time.Now()}}); err != nil {
+	p.At = time.Now()
+	if _, err := s.cache.Purges().Purge([]purged.Purge{p}); err != nil {
 		s.t.Fatal(err)
 	}
 }

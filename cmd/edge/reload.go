@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"strings"
 
 	"edgecdn/admin"
 )
@@ -16,7 +17,7 @@ type reloadCmd struct {
 
 // Help implements kong.HelpProvider.
 func (c *reloadCmd) Help() string {
-	return `Returns when the new configuration is active. If it is invalid, all errors are reported and the old configuration stays active. Connections stay open. A node also reloads on SIGHUP and when the file changes. The cache is kept: after correcting an origin or a TTL, run edge purge --host HOST.
+	return `Returns when the new configuration is active. If it is invalid, all errors are reported and the old configuration stays active. Connections stay open. A node also reloads on SIGHUP and when the file changes. Stored responses keep some settings, such as their origin and TTL. If one of those has changed, also in a reload that the node has done by itself in the last minute, the command prints the purge to run after the last node.
 
 Examples:
 
@@ -32,6 +33,7 @@ func (c *reloadCmd) run(stdout io.Writer) error {
 	if err := c.call(http.MethodPost, "/v1/reload", &st); err != nil {
 		return fmt.Errorf("reload: %w", err)
 	}
-	_, err := fmt.Fprintf(stdout, "%s is active\n", st.File)
+	lines := append([]string{st.File + " is active"}, st.PurgeAdvice...)
+	_, err := fmt.Fprintln(stdout, strings.Join(lines, "\n"))
 	return err
 }
