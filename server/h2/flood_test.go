@@ -312,6 +312,9 @@ func TestStalledWindowsResetParkedHits(t *testing.T) {
 		t.Errorf("%d stalled", n)
 	}
 	eventually(t, "6 counted", func() bool { return e.gate.Stats().Stalled.Load() == 6 && e.gate.Stats().Aborted.Load() == 6 })
+	if n := e.gate.Stats().ParkedBytes.Load(); n != 0 {
+		t.Errorf("%d bytes are still held, want 0", n)
+	}
 }
 
 // A client that requests a lot and reads nothing causes only bounded buffering, and the server keeps
