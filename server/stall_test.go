@@ -12,6 +12,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptrace"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -372,6 +373,18 @@ func TestIncompleteHeadersTimeOut(t *testing.T) {
 			t.Errorf("%q: the connection stays", begun)
 		}
 		_ = c.Close()
+	}
+}
+
+func TestIncompleteTLSHandshakeTimesOut(t *testing.T) {
+	e := start(t, setup{config: Config{Limits: Limits{HeaderTimeout: 100 * time.Millisecond}}})
+	for _, begun := range []string{"", "\x16\x03\x01"} {
+		c := dialFrom(t, "127.0.0.1", e.httpsAddr)
+		_ = c.SetDeadline(time.Now().Add(testTimeout))
+		_, _ = io.WriteString(c, begun)
+		if _, err := io.ReadAll(c); errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("%q: the connection stays, want it closed", begun)
+		}
 	}
 }
 

@@ -1,6 +1,9 @@
 package proxy
 
 import (
+	"io"
+	"net/http"
+	"strings"
 	"testing"
 
 	"edgecdn/request/message"
@@ -44,4 +47,11 @@ func TestSubrequest(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A login service may send an endless body.
+func TestOnlyTheStartOfAnUnwantedBodyIsRead(t *testing.T) {
+	body := strings.NewReader(strings.Repeat("a", 1<<20))
+	discardResponse(&http.Response{Body: io.NopCloser(body)})
+	want(t, "bytes read", body.Size()-int64(body.Len()), discardMax)
 }

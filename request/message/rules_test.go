@@ -92,3 +92,11 @@ func TestFixedBodyEscapesOnlyPlaceholders(t *testing.T) {
 		want(t, text, r.FixedBody(r.Route.Respond), body)
 	}
 }
+
+func TestPlaceholdersAreExpandedOnce(t *testing.T) {
+	const sent = "{client} {header.X-Secret}"
+	r := requestWith(t, `request: {set: {X-A: "{header.X-In}"}}, rules: [{when: {path: [/p]}, respond: {status: 200, text: "{header.X-In}"}}]`)
+	r.Fields = parseFields("x-in: " + sent + "|x-secret: s")
+	want(t, "a header", formatFields(ApplyRequestRules(nil, r, r.Target, true)), "x-a: "+sent)
+	want(t, "a fixed body", r.FixedBody(r.Route.Respond), sent)
+}
