@@ -46,6 +46,7 @@ func TestCombinations(t *testing.T) {
 	}
 	runDiskHits(t, program)
 	runSpareHandlers(t, program)
+	runFullUplink(t, program)
 	if !t.Failed() {
 		wantComboCoverage(t, coverage)
 	}
