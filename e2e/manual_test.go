@@ -407,6 +407,9 @@ func (m *manual) testOperatingGuide(t *testing.T) {
 func (m *manual) testUpgrade(t *testing.T) {
 	m.run(t, "/", "systemctl start edge")
 	eventually(t, "the node serves", func() bool { return m.machine.command("/", "edge status").Run() == nil })
+	m.runBlock(t, "operating.md", "edge check --config /etc/edge/new.yaml", "/", "$EDITOR", "echo '# edited' >>")
+	wantAll(t, readText(t, m.machine.path("/etc/edge/edge.yaml")), "# edited")
+	m.runBlock(t, "upgrade.md", "edge purge --host", "/")
 	before := m.run(t, "/", "systemctl show -P MainPID edge")
 	m.runBlock(t, "upgrade.md", "edge restart", "/")
 	if after := m.run(t, "/", "systemctl show -P MainPID edge"); after == before {

@@ -29,7 +29,7 @@ func TestGuideCachesEverything(t *testing.T) {
 	const heading = "Cache everything: override the origin's Cache-Control"
 	startRecipe(t, "caching.md", heading).expect("www.example.com",
 		"GET /blog/a | Cookie: session=ann | X-Say: Cache-Control: no-cache, no-store > 200 | unseen cookie"+wantStored,
-		"GET /blog/a | Cookie: session=bob > 200 | unseen cookie"+wantCacheHit,
+		"GET /blog/a | Cookie: session=bob > 200 | unseen cookie | Cache-Control: max-age=300"+wantCacheHit,
 		"GET /blog/zero | X-Say: Cache-Control: max-age=0 > 200 | Cache-Status: *ttl=3???; stored",
 		"GET /blog/private | Cookie: session=ann | X-Say: Cache-Control: private > 200 | saw cookie: session=ann",
 		"GET /blog/private > 200 | unseen cookie",
@@ -116,6 +116,15 @@ func TestGuideLimitsLogins(t *testing.T) {
 		"POST /comment > 200",
 		"POST /login | X-Forwarded-For: 192.0.2.8 > 200")
 	s.expect("www.example.com", slices.Repeat([]string{"POST /login | X-Forwarded-For: 192.0.2.7 > 200"}, 6)...)
+}
+
+func TestGuideProtectsAPath(t *testing.T) {
+	example := exampleBelow(t, "access.md", "A password on one path", "users_file: /etc/edge/htpasswd", `users: {alice: "`+aliceHash+`"}`)
+	startRuleSite(t, webOrigin+example).expect("www.example.com",
+		"GET /admin > 401",
+		"GET /admin/users > 401",
+		"GET /admin/users"+aliceAuthHeader+" > 200",
+		"GET /about > 200")
 }
 
 func TestGuideBlocksABot(t *testing.T) {
