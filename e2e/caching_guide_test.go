@@ -34,7 +34,7 @@ func TestCachingGuide(t *testing.T) {
 	}))
 	defer origin.Close()
 
-	names := []string{"login", "excluded", "ttl", "everything", "browser", "cookie", "tracking", "device", "language",
+	names := []string{"login", "excluded", "members", "ttl", "everything", "browser", "cookie", "tracking", "device", "language",
 		"missing", "errors", "stale"}
 	examples := regexp.MustCompile("(?ms)^```yaml\n(.*?)^```$").FindAllStringSubmatch(readText(t, "../docs/guides/caching.md"), -1)
 	if len(examples) != len(names) {

@@ -127,6 +127,20 @@ func TestGuideProtectsAPath(t *testing.T) {
 		"GET /about > 200")
 }
 
+func TestGuideRedirectsInBulk(t *testing.T) {
+	startRecipe(t, "routes.md", "Bulk redirects").expect("www.example.com",
+		"GET /about-us.html > 301 | Location: /about/",
+		"GET /shop.php > 301 | Location: https://shop.example.com/",
+		"GET /about/ > 200")
+}
+
+func TestGuideBypassesMembers(t *testing.T) {
+	startRecipe(t, "caching.md", "Bypass the cache for logged-in users").expect("www.example.com",
+		"GET / | Cookie: _ga=1 > 200"+wantStored,
+		"GET / | Cookie: _ga=1; session=ann > 200 | saw cookie: _ga=1; session=ann | Cache-Status: *fwd=bypass*",
+		"GET / > 200"+wantCacheHit)
+}
+
 func TestGuideBlocksABot(t *testing.T) {
 	startRecipe(t, "access.md", "Block a bot by its User-Agent").expect("www.example.com",
 		"GET / | User-Agent: Firefox > 200",
