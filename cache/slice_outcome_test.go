@@ -4,6 +4,7 @@ package cache
 
 import (
 	"net/http"
+	"slices"
 	"strconv"
 	"sync"
 	"testing"
@@ -102,4 +103,23 @@ func TestAnothersFetchDoesNotReplaceARequestsOwn(t *testing.T) {
 		wantRecorded(t, b.play("its end", "bytes=-10", 0), "partial", true)
 		viewers.Wait()
 	})
+}
+
+// The runs of a film have different owners, and players often fetch its end first.
+func TestHitOnAnotherNodeDoesNotReplaceAnOriginFetch(t *testing.T) {
+	for _, peerHits := range [][]bool{{false, true}, {true, false}, {true, false, true}, {true, true}} {
+		own := new(trace.Trace)
+		own.Start("viewer")
+		in := &sliceSender{x: new(exchange)}
+		in.x.r = &message.Request{Trace: own}
+		for _, hit := range peerHits {
+			run := own.Fork()
+			run.AddTry(trace.Try{Endpoint: "node b", Status: http.StatusPartialContent, PeerHit: hit})
+			run.AddFetch("web", time.Millisecond, "")
+			in.joinTrace(run)
+		}
+		if fetch, want := own.Fetch(), slices.Contains(peerHits, false); fetch.ReachedOrigin() != want {
+			t.Errorf("hits %v on other nodes count as an origin fetch: %v, want %v", peerHits, !want, want)
+		}
+	}
 }
