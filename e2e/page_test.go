@@ -3,6 +3,7 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -165,6 +166,22 @@ func TestPageInAnOutage(t *testing.T) {
 	p.focusAndPressEnter("#problems [href^='#requests']")
 	p.awaitText("#tail", "/dead")
 	p.await("$('#filter [name=host]').value === 'www.example.com' && !text('#tail').includes('/a/page')")
+}
+
+// A stream is no request until it ends, but its bytes are traffic.
+func TestPageShowsAnOpenStream(t *testing.T) {
+	full(t)
+	requireProgram(t, "chromium")
+	v := startViewCluster(t, "x")
+	p := openPage(t, startChromium(t, 10*waitTimeout), v)
+	defer p.reportErrors()
+	p.signIn(v.operatorToken)
+	req := must(http.NewRequest("GET", "http://"+v.nodes[0].http+"/events", nil))
+	req.Host = "www.example.com"
+	stream := must(http.DefaultClient.Do(req))
+	defer stream.Body.Close()
+	p.awaitText("#hosts tbody", `^www.example.com\s+0\s+–\s+–\s+–\s+[1-9][\d.]* B`)
+	p.awaitText("#figures", `Hit ratio\s+–[^]*Byte hit ratio\s+0 %`)
 }
 
 // The test sends five minutes of traffic, opens the page, and then replays an hour of events.

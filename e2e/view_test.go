@@ -14,6 +14,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"edgecdn/admin"
 )
@@ -67,6 +68,13 @@ func (v *viewCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Write(make([]byte, 5<<20))
 	case "/vary":
 		h.Set("Vary", "Accept-Language")
+	case "/events":
+		h.Set("Content-Type", "text/event-stream")
+		for r.Context().Err() == nil {
+			io.WriteString(w, "data: news\n\n")
+			http.NewResponseController(w).Flush()
+			time.Sleep(100 * time.Millisecond)
+		}
 	case "/slow":
 		v.slowResponseGate.RLock()
 		defer v.slowResponseGate.RUnlock()
