@@ -70,10 +70,11 @@ func (v *viewCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		h.Set("Vary", "Accept-Language")
 	case "/events":
 		h.Set("Content-Type", "text/event-stream")
-		for r.Context().Err() == nil {
+		for range time.Tick(100 * time.Millisecond) {
 			io.WriteString(w, "data: news\n\n")
-			http.NewResponseController(w).Flush()
-			time.Sleep(100 * time.Millisecond)
+			if http.NewResponseController(w).Flush() != nil {
+				return
+			}
 		}
 	case "/slow":
 		v.slowResponseGate.RLock()
