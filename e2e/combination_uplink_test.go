@@ -51,7 +51,10 @@ func runFullUplink(t *testing.T, program string) {
 			t.Errorf("a purge from purge_from got %d (%v), want 200", status, err)
 		}
 		s.purgeBy("tag purge")
-		strangers.awaitRefusal(t, n)
+		for _, protocol := range balancedProtocols {
+			strangers.awaitRefusal(t, n)
+			s.send(memberA.withProtocol(protocol), memberB.withProtocol(protocol)) // most need a further connection
+		}
 		stopCrowd()
 		r.checkNodes()
 	})
