@@ -2,7 +2,7 @@
 name: edge
 arch: ${ARCH}
 platform: linux
-version: ${VERSION}
+version: "${VERSION}"
 version_schema: none
 section: httpd
 maintainer: the edge authors <edge@example.com>
