@@ -129,8 +129,10 @@ func TestFullUplinkRefusesOnlyNewVisitors(t *testing.T) {
 				t.Errorf("%v is refused, want it admitted", client)
 			}
 		}
-		if l.admits(rareMonitor) || l.admits(rareMonitor) {
-			t.Error("an address is admitted after four minutes, want it refused like a new one, and again")
+		for attempt := range 2 {
+			if l.admits(rareMonitor) {
+				t.Errorf("attempt %d of an address is admitted after four minutes, want it refused like a new one", attempt)
+			}
 		}
 	})
 }
