@@ -76,11 +76,18 @@ func (r *packageRepository) writeClientSettings(name, words string) {
 }
 
 // release makes the files available. At an origin, new ones get this age, from which edge guesses their TTL.
+// It then lets a second pass: a node revalidates at most once a second, and Last-Modified counts whole seconds.
 func (r *packageRepository) release(age time.Duration) {
 	if r.published {
 		r.run(readManual(r.t).take(r.t, "packages.md", "edge publish"))
-		return
+	} else {
+		r.ageNewFiles(age)
 	}
+	released := time.Now()
+	eventually(r.t, "a second has passed", func() bool { return time.Since(released) > 1100*time.Millisecond })
+}
+
+func (r *packageRepository) ageNewFiles(age time.Duration) {
 	now := time.Now()
 	noError(r.t, filepath.WalkDir(filepath.Join(r.dir, "repo"), func(name string, entry fs.DirEntry, err error) error {
 		if err != nil || now.Sub(must(entry.Info()).ModTime()) > time.Hour {
@@ -88,7 +95,6 @@ func (r *packageRepository) release(age time.Duration) {
 		}
 		return os.Chtimes(name, now, now.Add(-age))
 	}))
-	eventually(r.t, "the node may revalidate again", func() bool { return time.Since(now) > 1100*time.Millisecond })
 }
 
 // releaseAges are the ages of three releases. Each gets a guessed TTL of hours.
