@@ -301,7 +301,8 @@ func (f *fetchResult) clientTrace() *httptrace.ClientTrace {
 		GotConn: func(info httptrace.GotConnInfo) {
 			f.mu.Lock()
 			defer f.mu.Unlock()
-			f.connReused = info.Reused
+			// quic-go calls a new connection reused if its handshake ends before the request looks at it.
+			f.connReused = info.Reused && f.tlsStart.IsZero()
 		},
 		Got1xxResponse: func(code int, header textproto.MIMEHeader) error {
 			f.mu.Lock()
