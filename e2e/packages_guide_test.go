@@ -76,7 +76,7 @@ func (r *packageRepository) writeClientSettings(name, words string) {
 }
 
 // release makes the files available. At an origin, new ones get this age, from which edge guesses their TTL.
-// It then lets a second pass: a node revalidates at most once a second, and Last-Modified counts whole seconds.
+// It then lets a second pass: a node revalidates at most once a second, and apt does so by a date in whole seconds.
 func (r *packageRepository) release(age time.Duration) {
 	if r.published {
 		r.run(readManual(r.t).take(r.t, "packages.md", "edge publish"))
