@@ -32,6 +32,10 @@ echo edge >etc/hostname
 mount --rbind /dev dev
 rm -rf etc/systemd/system/*.wants etc/edge var/lib/edge usr/local/bin/edge
 rm -f var/lib/man-db/auto-update # or each installation indexes all manual pages
+# udev would derive the same MAC address for all machines from the host's machine ID.
+for unit in udevd.service udevd-control.socket udevd-kernel.socket udev-trigger.service; do
+	ln -sf /dev/null "etc/systemd/system/systemd-$unit"
+done
 mkdir before
 pivot_root . before
 umount -l /before
