@@ -4,6 +4,7 @@ import (
 	"math"
 	"net/netip"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"edgecdn/internal/unit"
@@ -48,6 +49,7 @@ func TestConnectionsBetweenTwoSamplesCount(t *testing.T) {
 		l.run(download{bytes: 10e3, access: unit.Gbit}, 0.5, 20*time.Second)
 		l.wantLoad(t, 0.5)
 		l.wait(time.Second)
+		synctest.Wait()
 		if left := len(l.Connections.uplink.Load().transfers.all); left > 0 {
 			t.Errorf("%d closed connections are kept, want none", left)
 		}
