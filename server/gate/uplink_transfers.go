@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 
@@ -83,12 +84,20 @@ func DeliveredBytes(c net.Conn) (n uint64) {
 	if err != nil {
 		return 0
 	}
-	_ = socket.Control(func(fd uintptr) { // fails if it is closed
-		if info, err := unix.GetsockoptTCPInfo(int(fd), unix.SOL_TCP, unix.TCP_INFO); err == nil {
-			n = info.Bytes_acked + uint64(info.Sacked)*uint64(info.Snd_mss)
-		}
-	})
+	_ = socket.Control(func(fd uintptr) { n = acknowledgedBytes(fd) }) // fails if it is closed
 	return n
+}
+
+// acknowledgedBytes does without unix.GetsockoptTCPInfo, whose results would be most of an idle node's garbage.
+func acknowledgedBytes(fd uintptr) uint64 {
+	var info unix.TCPInfo
+	size := uint32(unix.SizeofTCPInfo)
+	_, _, errno := unix.Syscall6(unix.SYS_GETSOCKOPT, fd, unix.SOL_TCP, unix.TCP_INFO,
+		uintptr(unsafe.Pointer(&info)), uintptr(unsafe.Pointer(&size)), 0)
+	if errno != 0 {
+		return 0
+	}
+	return info.Bytes_acked + uint64(info.Sacked)*uint64(info.Snd_mss)
 }
 
 // transfers holds the open connections, and those that have ended since the last sample.
