@@ -17,7 +17,7 @@ type reloadCmd struct {
 
 // Help implements kong.HelpProvider.
 func (c *reloadCmd) Help() string {
-	return `Returns when the new configuration is active. If it is invalid, all errors are reported and the old configuration stays active. Connections stay open. A node also reloads on SIGHUP and when the file changes. Stored responses keep some settings, such as their origin and TTL. If one of those has changed, also in a reload that the node has done by itself in the last minute, the command prints the purge to run after the last node.
+	return `Returns when the new configuration is active. If it is invalid, all errors are reported and the old configuration stays active. Connections stay open. A node also reloads on SIGHUP and when the file changes. Stored responses keep some settings, such as their origin and TTL. If one of those has changed, also in a reload that the node has done by itself in the last minute, it prints the edge purge --host command to run after the last node.
 
 Examples:
 
