@@ -74,7 +74,7 @@ func openIdle(ctx context.Context, srv *server, protocol string) (closeConn func
 		h3 := newHTTP3()
 		transport, closeConn = h3, func() { h3.Close() }
 	case protocol == "HTTP/3" || protocol == "HTTP/2":
-		h2 := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, Protocols: new(http.Protocols)}
+		h2 := &http.Transport{TLSClientConfig: newClientTLS(), Protocols: new(http.Protocols)}
 		h2.Protocols.SetHTTP2(true)
 		transport, closeConn = h2, h2.CloseIdleConnections
 	default:
@@ -89,7 +89,7 @@ func openIdleConn(ctx context.Context, srv *server, secure bool) (c net.Conn, er
 	address := srv.plainAddr
 	if secure {
 		address = srv.tlsAddr
-		c, err = (&tls.Dialer{Config: &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"http/1.1"}}}).DialContext(ctx, "tcp", address)
+		c, err = (&tls.Dialer{Config: newClientTLS("http/1.1")}).DialContext(ctx, "tcp", address)
 	} else {
 		c, err = (&net.Dialer{}).DialContext(ctx, "tcp", address)
 	}

@@ -57,8 +57,13 @@ end
 	if err := os.WriteFile(script, []byte(text.String()), 0o600); err != nil {
 		return 0, err
 	}
+	environment, err := wrkEnvironment(s.dir)
+	if err != nil {
+		return 0, err
+	}
 	// wrk's duration is in whole seconds, so interrupt it after d. It still prints its report.
 	cmd := exec.CommandContext(ctx, "wrk", "-t1", "-c", strconv.Itoa(spec.connections), "-d", strconv.Itoa(int(d.Seconds())+2), "--timeout", "20s", "-s", script, base)
+	cmd.Env = environment
 	var out strings.Builder
 	cmd.Stdout = &out
 	stderr, err := cmd.StderrPipe()
@@ -188,8 +193,7 @@ func (l *loopGroup) wait() (int64, error) {
 }
 
 func newHTTP3() *http3.Transport {
-	// The certificate is self-signed for this run, so it is not verified.
-	return &http3.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableCompression: true}
+	return &http3.Transport{TLSClientConfig: newClientTLS(), DisableCompression: true}
 }
 
 func loopHTTP3(ctx context.Context, transport *http3.Transport, target *server, spec *row, first int, stop time.Time) (n int64, err error) {
@@ -213,7 +217,7 @@ func loadHandshakes(ctx context.Context, s *suite, target *server, spec *row, d 
 	var loops loopGroup
 	for range spec.connections {
 		loops.run(func() (n int64, err error) {
-			config := &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"http/1.1"}}
+			config := newClientTLS("http/1.1")
 			if !spec.postQuantum {
 				config.CurvePreferences = []tls.CurveID{tls.X25519}
 			}
@@ -350,8 +354,7 @@ func fillPath(ctx context.Context, s *suite, target *server, base, path string, 
 	return nil
 }
 
-// client does not verify certificates, because they are self-signed for this run.
-var client = &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableCompression: true, MaxIdleConnsPerHost: 16}, Timeout: time.Minute}
+var client = &http.Client{Transport: &http.Transport{TLSClientConfig: newClientTLS(), DisableCompression: true, MaxIdleConnsPerHost: 16}, Timeout: time.Minute}
 
 func httpGet(ctx context.Context, url string) (text []byte, cacheStatus string, err error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)

@@ -6,7 +6,6 @@ package main
 import (
 	"context"
 	"crypto/rand"
-	"crypto/tls"
 	"fmt"
 	"io"
 	"net"
@@ -132,7 +131,7 @@ func singleConnection(from net.IP) *http.Transport {
 	}
 	return &http.Transport{
 		DialContext: dial, MaxConnsPerHost: 1, ForceAttemptHTTP2: true,
-		TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, TLSHandshakeTimeout: neighbourTimeout,
+		TLSClientConfig: newClientTLS(), TLSHandshakeTimeout: neighbourTimeout,
 	}
 }
 

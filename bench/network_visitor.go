@@ -37,7 +37,7 @@ type visitor struct {
 // newVisitor returns a visitor that connects from host to target. Its connections close when ctx ends.
 // protocol is the major HTTP version.
 func newVisitor(ctx context.Context, host *link.Host, from net.IP, target string, protocol int) *visitor {
-	config := &tls.Config{InsecureSkipVerify: true}
+	config := newClientTLS()
 	if protocol == 3 {
 		return &visitor{ctx: ctx, transport: &http3.Transport{
 			TLSClientConfig: config, DisableCompression: true,
