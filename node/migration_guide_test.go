@@ -30,6 +30,7 @@ var migrationCases = map[string][]string{
 	"`location = /ping { return 200 \"pong\"; }`":   {"GET /ping > 200 | !X-Origin | Content-Type: text/plain* | Content-Length: 4", "GET /ping/a > 200 | X-Origin: web"},
 	"`return 301 https://$host$request_uri;`":       {"GET /a?b=1 > 301 | Location: https://*/a?b=1"},
 	"`rewrite ^/old/(.*)$ /new/$1 permanent;`":      {"GET /old/a/b > 301 | Location: /new/a/b", "GET /old/a?q=1&r > 301 | Location: /new/a?q=1&r"},
+	"`rewrite ^/(.*)/$ /$1 permanent;`":             {"GET /a/b/?q=1 > 301 | Location: /a/b?q=1", "GET /a/ > 301 | Location: /a", "GET /a > 200", "GET / > 200", "GET /?q=1 > 200"},
 	"`rewrite ^/p/([0-9]+)$ /page.php?id=$1 last;`": {"GET /p/12 > 200 | saw GET /page.php?id=12", "GET /p/12?a=1 > 200 | saw GET /page.php?id=12&a=1", "GET /p/a > 200 | saw GET /p/a"},
 	"`proxy_cache_valid 200 1h; proxy_cache_valid 404 1m;`": {
 		"GET /a | X-Say: Cache-Control: > 200 | Cache-Status: *ttl=3???;*", "GET /b | X-Say: Cache-Control: ; :status: 404 > 404 | Cache-Status: *ttl=??;*"},
@@ -90,6 +91,8 @@ var migrationCases = map[string][]string{
 	"Cloudflare: transform rule for a header":        {"GET /a > 200 | unseen x-device:", "GET /a | User-Agent: Mobile Safari > 200 | saw x-device: mobile", "GET /a > 200 | unseen x-device:"},
 	"Fastly: `force_ssl`":                            {"GET /a > 308 | Location: https://*/a", "GET /a | X-Forwarded-For: 192.0.2.7 | X-Forwarded-Proto: https > 200"},
 
+	"Cloudflare: IP geolocation, the visitor's country in `CF-IPCountry`": {
+		"GET /a | X-Forwarded-For: 193.99.144.80 > 200 | saw cf-ipcountry: DE", "GET /a | CF-IPCountry: DE > 200 | unseen cf-ipcountry:"},
 	"`try_files $uri @app;`": {
 		"GET /a.html > 200 | saw www/a.html", "GET /b > 200 | saw GET /b", "POST /a.html > 200 | saw POST /a.html"},
 	"`try_files $uri $uri.html /index.html;`": {
