@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -161,9 +162,13 @@ func (s *suite) runNeighbours(ctx context.Context, proxy neighbourProxy, c neigh
 	sent, succeeded := loadSite(ctx, srv.plainAddr, s.duration)
 	counts.sent += sent
 	counts.succeeded += succeeded
-	counts.waiting = append(counts.waiting, float64(others.waiting.Load()))
+	waiting := others.waiting.Load()
+	counts.waiting = append(counts.waiting, float64(waiting))
 	endRound()
 	others.running.Wait()
+	if waiting == 0 && ctx.Err() == nil {
+		return errors.New("none of the other requests is open, so the round had no load")
+	}
 	return ctx.Err()
 }
 
