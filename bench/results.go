@@ -115,7 +115,8 @@ median. CPU is the server's user and system time. Unless noted, edge uses all co
 Traffic Server have one worker; and all five write access logs. Clients share the machine, so rates
 vary more than CPU ratios, and differences under 15 % can be noise. Compare figures only within a table:
 on a shared virtual machine like this one, the same program can cost twice as much in another run, and ratios change too.
-Clients offer the key exchange X25519, whatever the machine's default is. Browsers and most Go clients offer X25519MLKEM768 too.
+The clients offer the key exchange X25519, whatever the machine's default is. Chromium and the Go clients also offer
+X25519MLKEM768, except in the rush, on the full uplink and in the rows marked X25519.
 Figures that vary between runs have two or three significant digits. Ratios are computed before rounding.
 
 After ` + "`make build`" + `, the command under a table repeats it. Unless noted there, the conditions were:
