@@ -15,7 +15,8 @@ func newClientTLS(protocols ...string) *tls.Config {
 	return &tls.Config{
 		InsecureSkipVerify: true,
 		NextProtos:         protocols,
-		CurvePreferences:   []tls.CurveID{tls.X25519MLKEM768, tls.X25519, tls.CurveP256}, // TLS 1.2 needs the curve of the certificate
+		// With TLS 1.2, OpenSSL refuses a client that does not list P-256, the curve of the certificate.
+		CurvePreferences: []tls.CurveID{tls.X25519MLKEM768, tls.X25519, tls.CurveP256},
 	}
 }
 

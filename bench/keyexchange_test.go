@@ -37,6 +37,16 @@ func TestGoClientsOfferX25519(t *testing.T) {
 	}
 }
 
+func TestGoClientsSupportP256(t *testing.T) {
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	server.TLS = &tls.Config{MaxVersion: tls.VersionTLS12, CurvePreferences: []tls.CurveID{tls.CurveP256}}
+	server.StartTLS()
+	defer server.Close()
+	if _, _, err := httpGet(t.Context(), server.URL); err != nil {
+		t.Fatalf("want a response from a TLS 1.2 server that needs P-256, got %v", err)
+	}
+}
+
 func TestWrkOffersX25519(t *testing.T) {
 	if _, err := exec.LookPath("wrk"); err != nil {
 		t.Skip("SKIPPED: wrk is not installed; make bench installs it")

@@ -66,6 +66,15 @@ func TestGuideCachesPagesThatSetACookie(t *testing.T) {
 		"GET /login"+page+" > 200 | Set-Cookie: session=new")
 }
 
+func TestGuideStoresNoPersonalESIPage(t *testing.T) {
+	s := startRuleSite(t, exampleBelow(t, "migrating.md", "Varnish", `"http://127.0.0.1:6081"`, "WEB"))
+	s.expect("www.example.com",
+		"GET /assets/missing | Cookie: session=ann | X-Say: :status: 404 > 404 | unseen cookie",
+		"GET /assets/missing | Cookie: session=bob > 404 | unseen cookie"+wantCacheHit,
+		"GET /page | Cookie: session=ann > 200 | saw cookie: session=ann",
+		"GET /page | Cookie: session=bob > 200 | saw cookie: session=bob")
+}
+
 // startSelfSignedOrigin starts an HTTPS origin for origin.example.com, and returns its URL and certificate.
 // The certificate has the subject alternative names in names.
 func startSelfSignedOrigin(t *testing.T, handler http.HandlerFunc, names ...string) (url, certificate string) {
