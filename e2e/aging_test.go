@@ -250,12 +250,19 @@ func (c *agingCluster) awaitMembers() {
 	}
 }
 
+// sweepTimeout allows for the pause between two sweeps, which is 50 times as long as the first one took, and so
+// 50 s after one sync of a second. It must stay well below the 10 minutes for which a leaked fetch keeps
+// purges unswept, or the test would miss that leak.
+const sweepTimeout = 5 * time.Minute
+
 // purgeAllAndSweep empties the caches, and waits until all purges are swept.
 func (c *agingCluster) purgeAllAndSweep() {
 	c.awaitMembers()
 	c.purgeViaNode(c.nodes[0], `{"all": true}`)
 	for _, n := range c.nodes {
-		awaitMetric(c.t, n.node, 0, "edge_purge_entries_unswept")
+		eventuallyWithin(c.t, sweepTimeout, n.name+" has swept all purges", func() bool {
+			return metricSum(c.t, n.node, "edge_purge_entries_unswept") == 0
+		})
 	}
 	http.DefaultClient.CloseIdleConnections()
 }
