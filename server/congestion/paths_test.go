@@ -119,6 +119,18 @@ func TestPolicerDropsLittle(t *testing.T) {
 	})
 }
 
+// The response is a little smaller than the policer's bucket of 100 kB. The packets that startup sends into the
+// full queue use up the other tokens, so the end of the response is dropped again and again.
+func TestResponseThatNearlyEmptiesAPolicer(t *testing.T) {
+	t.Skip("SKIPPED: known fault: startup overflows the queue, which wastes a policer's tokens")
+	policed := path{rtt: 40 * ms, mbits: 1.4, queue: 180 * ms, policerMbits: 0.3}
+	checkRange(t, "the time, relative to Reno", 0, maxSlowdown, func(seed uint64) float64 {
+		bbr, _ := firstDownload(t, policed, seed, withBBR, 90e3)
+		reno, _ := firstDownload(t, policed, seed, withReno, 90e3)
+		return bbr.Seconds() / reno.Seconds()
+	})
+}
+
 // Without marks, the mean wait in this queue is 30 ms.
 func TestECNKeepsTheQueueShort(t *testing.T) {
 	marking := path{rtt: 70 * ms, mbits: 5, queue: time.Second, ecnMarkThreshold: 5 * ms}
