@@ -107,7 +107,7 @@ const debianPython = "/usr/bin/python3"
 func needPython(t *testing.T, module string) {
 	t.Helper()
 	if exec.Command(debianPython, "-c", "import "+module).Run() != nil {
-		t.Skipf("SKIPPED: Python has no module %s; make setup-full installs it where it may", module)
+		t.Skipf("SKIPPED: Python has no module %s; make setup-full or setup-release installs it", module)
 	}
 }
 
