@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -99,6 +100,7 @@ hosts: [{names: [a.test], origin: web, access: {rates: [`+hourly+`]}}]`)
 }
 
 // A visitor waits for another's fetch and needs another variant, so its own fetch begins after the rewrite has changed.
+// A third fetch stays in flight, because a sweep could otherwise drop the purge from the table between the two.
 func TestWaitingRequestWithAReplacedRoute(t *testing.T) {
 	for _, tt := range []struct {
 		name, purge string
@@ -111,8 +113,12 @@ func TestWaitingRequestWithAReplacedRoute(t *testing.T) {
 		{name: "a renamed origin", purge: "b.test", origin: "green", want: "/v1/page"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			gate := make(chan struct{})
+			pageGate, otherGate := make(chan struct{}), make(chan struct{})
 			slow := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				gate := pageGate
+				if r.URL.Path == "/other" {
+					gate = otherGate
+				}
 				select {
 				case <-gate:
 				case <-t.Context().Done():
@@ -129,8 +135,10 @@ hosts: [{names: [a.test], origin: blue, rules: [{when: {path: [/page]}, rewrite:
 				_, body := s.send("a.test", "GET /page | Accept-Language: "+language)
 				bodies <- body
 			}
+			var other sync.WaitGroup
+			other.Go(func() { s.send("a.test", "GET /other") })
 			go visit("de")
-			s.await("the first visitor fetches", func() bool { return s.cache.Stats().Fills.Load() == 1 })
+			s.await("both URLs are being fetched", func() bool { return s.cache.Stats().Fills.Load() == 2 })
 			go visit("en")
 			s.await("the second visitor waits", func() bool { return s.cache.Stats().Collapsed.Load() == 1 })
 			s.edit("/v1", "/v2")
@@ -138,16 +146,62 @@ hosts: [{names: [a.test], origin: blue, rules: [{when: {path: [/page]}, rewrite:
 			if tt.origin != "" {
 				s.edit("blue", tt.origin)
 			}
-			close(gate)
+			close(pageGate)
 			for range 2 {
 				if got := <-bodies; got != "/v1/page" {
 					t.Errorf("a request in flight gets %q, want the old settings' /v1/page", got)
 				}
 			}
-			s.awaitFills()
+			s.await("the page's fills have ended", func() bool { return s.cache.Stats().Fills.Load() == 1 })
+			close(otherGate)
+			other.Wait()
 			visit("en")
 			if got := <-bodies; got != tt.want {
 				t.Errorf("a later visitor gets %q, want %q", got, tt.want)
+			}
+		})
+	}
+}
+
+// A visitor waits for forward authentication until a sweep has dropped the purge from the table. Nothing then shows
+// which host was purged, so the response of the old settings is not stored.
+func TestReplacedRouteStoresNothingAfterASweep(t *testing.T) {
+	for _, host := range []string{"a.test", "b.test"} {
+		t.Run("a purge of "+host, func(t *testing.T) {
+			asked, gate := make(chan struct{}, 2), make(chan struct{})
+			origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if r.URL.Path == "/verify" {
+					asked <- struct{}{}
+					select {
+					case <-gate:
+					case <-t.Context().Done():
+					}
+					return
+				}
+				w.Header().Set("Cache-Control", "public, max-age=3600")
+				io.WriteString(w, r.URL.Path)
+			}))
+			t.Cleanup(origin.Close)
+			s := startRuleSite(t, fmt.Sprintf(`origins: {web: {url: %q}}
+hosts: [{names: [a.test], origin: web, access: {ask: {origin: web, path: /verify}}, rules: [{when: {path: [/page]}, rewrite: {add_prefix: /v1}}]}]`, origin.URL))
+			bodies := make(chan string, 1)
+			visit := func() {
+				_, body := s.send("a.test", "GET /page")
+				bodies <- body
+			}
+			go visit()
+			s.await("the visitor is being checked", func() bool { return len(asked) == 1 })
+			s.edit("/v1", "/v2")
+			s.purgeHost(host)
+			s.await("the purge is swept", func() bool { return s.cache.Purges().SweptOrder() == s.cache.Purges().Order() })
+			close(gate)
+			if got := <-bodies; got != "/v1/page" {
+				t.Errorf("a request in flight gets %q, want the old settings' /v1/page", got)
+			}
+			s.awaitFills()
+			visit()
+			if got := <-bodies; got != "/v2/page" {
+				t.Errorf("a later visitor gets %q, want the new settings' /v2/page", got)
 			}
 		})
 	}
