@@ -35,14 +35,18 @@ func (s *ruleSite) edit(from, to string) {
 	}
 }
 
-func (s *ruleSite) purgeHost(host string) { s.applyPurge(purged.Purge{Kind: purged.Host, Host: host}) }
+func (s *ruleSite) purgeHost(host string) (order uint64) {
+	return s.applyPurge(purged.Purge{Kind: purged.Host, Host: host})
+}
 
-func (s *ruleSite) applyPurge(p purged.Purge) {
+func (s *ruleSite) applyPurge(p purged.Purge) (order uint64) {
 	s.t.Helper()
 	p.At = time.Now()
-	if _, err := s.cache.Purges().Purge([]purged.Purge{p}); err != nil {
+	order, err := s.cache.Purges().Purge([]purged.Purge{p})
+	if err != nil {
 		s.t.Fatal(err)
 	}
+	return order
 }
 
 // send sends a request such as "GET /a | Cookie: a=1", and returns the response with its body.
@@ -192,8 +196,8 @@ hosts: [{names: [a.test], origin: web, access: {ask: {origin: web, path: /verify
 			go visit()
 			s.await("the visitor is being checked", func() bool { return len(asked) == 1 })
 			s.edit("/v1", "/v2")
-			s.purgeHost(host)
-			s.await("the purge is swept", func() bool { return s.cache.Purges().SweptOrder() == s.cache.Purges().Order() })
+			order := s.purgeHost(host)
+			s.await("the purge is swept", func() bool { return s.cache.Purges().SweptOrder() >= order })
 			close(gate)
 			if got := <-bodies; got != "/v1/page" {
 				t.Errorf("a request in flight gets %q, want the old settings' /v1/page", got)
