@@ -104,7 +104,8 @@ hosts: [{names: [a.test], origin: web, access: {rates: [`+hourly+`]}}]`)
 }
 
 // A visitor waits for another's fetch and needs another variant, so its own fetch begins after the rewrite has changed.
-// A third fetch stays in flight, because a sweep could otherwise drop the purge from the table between the two.
+// A sweep must not drop the purge from the table between these two fetches. It drops none while an earlier fetch is in
+// flight, so the test holds a fetch of /other until both have ended.
 func TestWaitingRequestWithAReplacedRoute(t *testing.T) {
 	for _, tt := range []struct {
 		name, purge string
