@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"edgecdn/admin/view"
+	"edgecdn/purge"
 )
 
 func TestExplainNamesARedirectLoop(t *testing.T) {
@@ -56,6 +57,59 @@ hosts: [{names: [a.test], origin: web, routes: [{path: /bypassed, cache: {bypass
 	fetch("GET /stored" + stored + "/stored > 301")
 	s.expect("a.test", "GET /stored > 301"+wantCacheHit)
 	expectLoop("http://a.test/stored", true)
+}
+
+func TestExplainNamesNoRedirectLoopForAPost(t *testing.T) {
+	s := startRuleSite(t, `origins: {web: {url: "WEB"}}
+hosts: [{names: [a.test], origin: web}]`)
+	s.expect("a.test", "GET /page | X-Say: :status: 301; Cache-Control: ; Location: /page > 301")
+	s.awaitRecorded(1)
+	e := s.explain(view.ExplainQuery{URL: "http://a.test/page", Method: "POST"})
+	if strings.Contains(e.Why, "redirect") || e.Note != "" {
+		t.Errorf("got the reason %q and the note %q, want no loop and no note", e.Why, e.Note)
+	}
+}
+
+// The manual's cures end with a purge. Only the next request shows whether they have worked.
+func TestExplainGivesNoAdviceOnALoopBeforeAPurge(t *testing.T) {
+	for name, cacheControl := range map[string]string{"stored": "", "not stored": "Cache-Control: ; "} {
+		t.Run(name, func(t *testing.T) {
+			s := startRuleSite(t, `origins: {web: {url: "WEB"}}
+hosts: [{names: [a.test], origin: web}]`)
+			query := view.ExplainQuery{URL: "http://a.test/page", Method: "GET"}
+			loop := "GET /page | X-Say: :status: 301; " + cacheControl + "Location: /page > 301"
+			s.expect("a.test", loop)
+			s.awaitRecorded(1)
+			looped := time.Now()
+			s.await("the next millisecond, the unit of a purge's time", func() bool { return time.Since(looped) > time.Millisecond })
+
+			s.purgeHostThroughLog("b.test")
+			if e := s.explain(query); e.Note != view.RedirectLoopNote {
+				t.Errorf("after a purge of another host: got the note %q, want the loop's", e.Note)
+			}
+			s.purgeHostThroughLog("a.test")
+			if e := s.explain(query); !strings.Contains(e.Why, "before the last purge") || e.Note != "" {
+				t.Errorf("after a purge: got the reason %q and the note %q, want a loop before the last purge, and no note", e.Why, e.Note)
+			}
+			s.expect("a.test", loop)
+			s.awaitRecorded(2)
+			if e := s.explain(query); e.Note != view.RedirectLoopNote {
+				t.Errorf("after another loop: got the note %q, want the loop's", e.Note)
+			}
+		})
+	}
+}
+
+// purgeHostThroughLog purges a host as the API does, so that explain finds the purge.
+func (s *ruleSite) purgeHostThroughLog(host string) {
+	s.t.Helper()
+	target, problem := purge.Host.Parse(host)
+	if problem != "" {
+		s.t.Fatal(problem)
+	}
+	if _, err := s.purges.Purge(s.t.Context(), purge.Request{Kind: purge.Host, Targets: []purge.Target{target}}); err != nil {
+		s.t.Fatal(err)
+	}
 }
 
 // awaitRecorded waits until edge logs lists that many requests. A client has its response a moment earlier.

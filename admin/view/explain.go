@@ -220,11 +220,10 @@ func (c *recorder) LastUncacheable(host, target string) (last Unstored) {
 }
 
 // LastRedirectedToItself reports whether the latest recorded GET or HEAD of a URL that was not a hit got a
-// redirect to that URL.
-func (c *recorder) LastRedirectedToItself(scheme, host, target string) (loops bool) {
+// redirect to that URL, and when that request began.
+func (c *recorder) LastRedirectedToItself(scheme, host, target string) (loops bool, latest time.Time) {
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	var latest time.Time
 	for _, g := range []*ring{&c.recentOthers, &c.recentFailures} {
 		for i := range g.slots {
 			r := &g.slots[i]
@@ -235,5 +234,5 @@ func (c *recorder) LastRedirectedToItself(scheme, host, target string) (loops bo
 			}
 		}
 	}
-	return loops
+	return loops, latest
 }

@@ -1,7 +1,6 @@
 package message
 
 import (
-	"cmp"
 	"net/http"
 	"net/url"
 
@@ -27,8 +26,7 @@ func (r *Request) RedirectsToItself(status int, fields []Field) bool {
 		return false
 	}
 	host, _ := authority.Parse(next.Host, next.Scheme)
-	return next.Scheme == r.Scheme && host == r.Host &&
-		cmp.Or(next.EscapedPath(), "/") == requested.EscapedPath() && next.RawQuery == requested.RawQuery
+	return next.Scheme == r.Scheme && host == r.Host && next.RequestURI() == requested.RequestURI()
 }
 
 // isRedirect reports whether browsers follow the Location of a response with this status.
