@@ -243,14 +243,14 @@ func TestDrain(t *testing.T) {
 	})
 }
 
-// A connection opened during a drain gets GOAWAY after firstRequestGrace if it sends no request.
+// A connection opened during a drain gets GOAWAY after gate.FirstRequestGrace if it sends no request.
 func TestDrainOfNewConnectionWithoutRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := start(t, setup{inMemory: true})
 		e.gate.Connections.Drain(false)
 		begun := time.Now()
 		readUntil(e.dial(t), func(f *http2.GoAwayFrame) bool { return f.LastStreamID == streamIDMax })
-		if took := time.Since(begun); took < firstRequestGrace {
+		if took := time.Since(begun); took < gate.FirstRequestGrace {
 			t.Errorf("told after %v", took)
 		}
 	})

@@ -28,10 +28,6 @@ const (
 	// goawayGrace is how long requests are still accepted after the first GOAWAY, because they may have
 	// been in transit.
 	goawayGrace = 200 * time.Millisecond
-	// firstRequestGrace is how long a connection opened during a drain may take to send its first
-	// request. GOAWAY is sent along with that response. If it comes earlier, some clients fail the
-	// request instead of retrying it elsewhere.
-	firstRequestGrace = 5 * time.Second
 )
 
 // Engine serves the HTTP/3 connections of one listener. It is safe for concurrent use.

@@ -212,6 +212,7 @@ func TestDrainOfAnIdleConnectionRejectsALateRequest(t *testing.T) {
 	runInSynctest(t, func(t *testing.T, n *network) {
 		e := start(t, setup{network: n, handler: func(http.ResponseWriter, *http.Request) {}})
 		c := newRawConn(t, e.dial())
+		c.wantAlive()
 		time.Sleep(2 * lingerTime)
 		synctest.Wait()
 		e.gate.Connections.Drain(false)
