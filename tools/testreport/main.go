@@ -1,5 +1,6 @@
 // Testreport reads the output of go test -json. It prints what go test would print, the tests that were
-// skipped for lack of something, and the slowest tests. It exits with 1 if anything failed.
+// skipped for lack of something, and the slowest tests. It repeats a failed test's first errors below its
+// logs. It exits with 1 if anything failed.
 package main
 
 import (
@@ -14,15 +15,19 @@ import (
 	"strings"
 )
 
-const slowestCount = 20
+const (
+	slowestCount  = 20
+	errorLinesMax = 20 // repeated for each failed test
+)
 
 // An event is one line of go test -json; see go doc test2json.
 type event struct {
-	Action  string
-	Package string
-	Test    string
-	Output  string
-	Elapsed float64 // in seconds
+	Action     string
+	Package    string
+	Test       string
+	Output     string
+	OutputType string  // since Go 1.27
+	Elapsed    float64 // in seconds
 }
 
 // A test is a top-level test, including its subtests.
@@ -34,10 +39,11 @@ type timing struct {
 }
 
 type report struct {
-	out     io.Writer
-	running map[test]*strings.Builder // their output so far
-	timings []timing
-	failed  bool
+	out        io.Writer
+	running    map[test]*strings.Builder // their output so far
+	errorLines map[test][]string         // the first ones of running tests
+	timings    []timing
+	failed     bool
 }
 
 func main() {
@@ -48,7 +54,7 @@ func main() {
 
 // summarize copies a summary of events to out, and reports whether all packages passed.
 func summarize(events io.Reader, out io.Writer) bool {
-	r := report{out: out, running: map[test]*strings.Builder{}}
+	r := report{out: out, running: map[test]*strings.Builder{}, errorLines: map[test][]string{}}
 	lines := bufio.NewScanner(events)
 	lines.Buffer(nil, 16<<20)
 	for lines.Scan() {
@@ -98,8 +104,10 @@ func (r *report) addTestEvent(e event) {
 	}
 	if e.Action == "fail" {
 		fmt.Fprint(r.out, r.running[t])
+		fmt.Fprint(r.out, strings.Join(r.errorLines[t], ""))
 	}
 	delete(r.running, t)
+	delete(r.errorLines, t)
 	r.timings = append(r.timings, timing{t, e.Elapsed})
 }
 
@@ -110,6 +118,10 @@ func (r *report) addOutput(t test, e event) {
 	}
 	if !strings.HasPrefix(line, "=== ") && !strings.HasPrefix(line, "--- PASS") {
 		r.running[t].WriteString(e.Output)
+	}
+	isError := e.OutputType == "error" || e.OutputType == "error-continue"
+	if isError && len(r.errorLines[t]) < errorLinesMax {
+		r.errorLines[t] = append(r.errorLines[t], e.Output)
 	}
 }
 

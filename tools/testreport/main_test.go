@@ -30,6 +30,14 @@ func TestSummary(t *testing.T) {
 {"Action":"fail","Package":"p","Test":"TestA"}
 {"Action":"fail","Package":"p"}`,
 			"    got 1, want 2\n--- FAIL: TestA\n", false},
+		{"error above logs", `
+{"Action":"output","Package":"p","Test":"TestA/x","Output":"    got 1,\n","OutputType":"error"}
+{"Action":"output","Package":"p","Test":"TestA/x","Output":"        want 2\n","OutputType":"error-continue"}
+{"Action":"output","Package":"p","Test":"TestA","Output":"    a log line\n"}
+{"Action":"output","Package":"p","Test":"TestA","Output":"--- FAIL: TestA\n","OutputType":"frame"}
+{"Action":"fail","Package":"p","Test":"TestA"}
+{"Action":"fail","Package":"p"}`,
+			"    got 1,\n        want 2\n    a log line\n--- FAIL: TestA\n    got 1,\n        want 2\n", false},
 		{"timeout", `
 {"Action":"output","Package":"q","Test":"TestOther","Output":"still running\n"}
 {"Action":"output","Package":"p","Test":"TestA","Output":"panic: test timed out\n"}
