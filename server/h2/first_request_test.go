@@ -3,17 +3,16 @@ package h2
 // first_request_test.go tests a drain that begins between a connection's start and its first request.
 
 import (
-	"io"
+	"context"
+	"net"
 	"net/http"
 	"net/http/httptrace"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"golang.org/x/net/http2"
 
-	"edgecdn/request/message"
 	"edgecdn/server/gate"
 )
 
@@ -70,23 +69,21 @@ func TestDrainLimitsItsWaitForAFirstRequest(t *testing.T) {
 
 // net/http does not retry a request whose new connection closes before the request is written.
 func TestRestartBeforeAClientWritesItsFirstRequest(t *testing.T) {
-	e := start(t, setup{})
-	c := e.tlsClient()
-	restart := sync.OnceFunc(func() {
-		for e.gate.Stats().ConnectionsOpen[message.HTTP2-1].Load() == 0 {
-			time.Sleep(time.Millisecond)
+	runInSynctest(t, setup{}, func(t *testing.T, e *testServer) {
+		c := e.h2cClient()
+		c.baseURL = "http://a.test"
+		c.Transport.(*http.Transport).DialContext = func(context.Context, string, string) (net.Conn, error) {
+			return e.dialWithoutPreface(t).nc, nil
 		}
-		e.gate.Connections.DrainForRestart()
-		time.Sleep(200 * time.Millisecond) // as if the client had been preempted
+		restart := func(httptrace.GotConnInfo) {
+			synctest.Wait()
+			e.gate.Connections.DrainForRestart()
+			time.Sleep(time.Second) // as if the client had been preempted
+		}
+		ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{GotConn: restart})
+		resp, _ := c.do(t, c.request(t, http.MethodPost, "/", nil).WithContext(ctx))
+		if resp.StatusCode != http.StatusOK {
+			t.Errorf("got %s, want 200", resp.Status)
+		}
 	})
-	r := c.request(t, http.MethodPost, "/", nil)
-	ctx := httptrace.WithClientTrace(r.Context(), &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { restart() }})
-	resp, err := c.Do(r.WithContext(ctx))
-	if err != nil {
-		t.Fatalf("%v, want a response", err)
-	}
-	defer resp.Body.Close()
-	if _, err := io.ReadAll(resp.Body); err != nil || resp.StatusCode != http.StatusOK {
-		t.Errorf("got %s and %v, want a complete 200", resp.Status, err)
-	}
 }

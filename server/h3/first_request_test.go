@@ -1,6 +1,7 @@
 package h3
 
 // first_request_test.go tests a drain that begins between a connection's start and its first request.
+// Each test runs in a synctest bubble.
 
 import (
 	"io"
