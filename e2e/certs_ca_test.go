@@ -106,9 +106,9 @@ func startPebble(t *testing.T, resolver, httpAddr, httpsAddr string, lifetime ti
 		return err == nil && resp.Body.Close() == nil
 	})
 	quiet := log.New(io.Discard, "", 0)
-	pebble := &httputil.ReverseProxy{Transport: ca.client.Transport, ModifyResponse: ca.filterChallenges, ErrorLog: quiet, Rewrite: func(r *httputil.ProxyRequest) {
+	pebble := oneAtATime(&httputil.ReverseProxy{Transport: ca.client.Transport, ModifyResponse: ca.filterChallenges, ErrorLog: quiet, Rewrite: func(r *httputil.ProxyRequest) {
 		r.Out.URL.Scheme, r.Out.URL.Host = "https", listen
-	}}
+	}})
 	proxy := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if f := ca.middleware.Load(); f != nil && *f != nil {
 			(*f)(w, r, pebble)
@@ -128,6 +128,17 @@ func startPebble(t *testing.T, resolver, httpAddr, httpsAddr string, lifetime ti
 	ca.directoryURL = proxy.URL + "/dir"
 	writeFile(t, ca.root, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: proxy.Certificate().Raw})))
 	return ca
+}
+
+// oneAtATime passes requests to pebble in turn. Pebble can deadlock if it serves an authorization
+// while it creates orders, because the two handlers take their locks in opposite order.
+func oneAtATime(pebble http.Handler) http.Handler {
+	var turn sync.Mutex
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		turn.Lock()
+		defer turn.Unlock()
+		pebble.ServeHTTP(w, r)
+	})
 }
 
 func (ca *testCA) filterChallenges(resp *http.Response) error {

@@ -116,7 +116,9 @@ func (in *fakeInternet) startCA() (http.HandlerFunc, string) {
 			return err == nil
 		})
 	}
-	pebble := &httputil.ReverseProxy{Transport: client.Transport, Rewrite: func(r *httputil.ProxyRequest) { r.Out.URL.Scheme, r.Out.URL.Host = "https", listen }}
+	pebble := oneAtATime(&httputil.ReverseProxy{Transport: client.Transport, Rewrite: func(r *httputil.ProxyRequest) {
+		r.Out.URL.Scheme, r.Out.URL.Host = "https", listen
+	}})
 	return func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/order-plz" && in.failedValidations() >= caFailuresMax {
 			acmeProblem(w, http.StatusTooManyRequests, "rateLimited")
