@@ -88,6 +88,10 @@ func TestWriteMeterWithMultipathTCP(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer client.Close()
+	// Go falls back to plain TCP without an error, and "ip mptcp" succeeds where MPTCP is turned off.
+	if multipath, err := client.(*net.TCPConn).MultipathTCP(); err == nil && !multipath {
+		t.Skip("SKIPPED: this kernel does no MPTCP (CONFIG_MPTCP, sysctl net.mptcp.enabled)")
+	}
 	go func() { _, _ = io.Copy(io.Discard, client) }()
 	server, err := ln.Accept()
 	if err != nil {
