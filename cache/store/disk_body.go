@@ -231,7 +231,6 @@ func (v *volume) sendPiece(out syscall.RawConn, pc *bodyPiece, length, off, n in
 	if err != nil {
 		return 0, err
 	}
-	defer v.wakeIfTooManyOpenFiles()
 	in, err := f.SyscallConn()
 	if err != nil {
 		return 0, fmt.Errorf("disk: send: %w", err)

@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// A volume has three goroutines. The writer only writes appended records to disk. The sync goroutine
+// A volume has four goroutines. The writer only writes appended records to disk. The sync goroutine
 // syncs sealed segments. The maintenance goroutine keeps space free for new segments by reclaiming the
-// oldest ones.
+// oldest ones. The fourth closes idle files (disk_files.go).
 
 const (
 	maintenanceInterval = time.Second
@@ -111,8 +111,7 @@ func (v *volume) maintenanceLoop(ctx context.Context) {
 	}
 }
 
-// maintain runs one round of maintenance: it adjusts the budget, reclaims segments and closes idle
-// files.
+// maintain runs one round of maintenance: it adjusts the budget and reclaims segments.
 func (v *volume) maintain(ctx context.Context) {
 	v.retryUnlinks()
 	v.fitBudgetToFreeSpace()
@@ -122,9 +121,7 @@ func (v *volume) maintain(ctx context.Context) {
 	}
 	for ctx.Err() == nil && !v.hasSpace(freeSegmentsTarget) && v.reclaimOldest(ctx) {
 	}
-	if v.files.open.Load() > v.files.max {
-		v.closeIdleFiles()
-	}
+	v.files.checkLimit() // readers may have released files since the last one was opened
 }
 
 // hasSpace reports whether n more segments fit in the budget.
@@ -160,14 +157,7 @@ func (v *volume) syncSealedSegments() {
 	v.unsyncedSegments = nil
 	v.mu.Unlock()
 	for _, seg := range segs {
-		f, err := seg.ensureOpen()
-		if size := seg.writtenBytes.Load(); err == nil && seg.capacity-size > batchBytes {
-			err = f.Truncate(size) // frees the unused preallocated space
-		}
-		if err == nil {
-			err = f.Sync()
-		}
-		if err != nil {
+		if err := seg.syncSealed(); err != nil {
 			// Checksums will detect any bytes that did not reach the device.
 			v.stats.syncErrors.Add(1)
 			v.log.Warn("disk: cannot sync segment", "segment", segmentName(seg.id), "err", err)
@@ -176,6 +166,23 @@ func (v *volume) syncSealedSegments() {
 	if len(segs) > 0 && v.tuning.fs.syncDir(v.dir) != nil {
 		v.stats.syncErrors.Add(1)
 	}
+}
+
+// syncSealed frees the unused preallocated space of a sealed segment, and syncs its file.
+func (s *segment) syncSealed() error {
+	if err := s.acquire(); err == nil { // closeLoop leaves an evicted segment alone
+		defer s.release()
+	}
+	f, err := s.ensureOpen()
+	if err != nil {
+		return err
+	}
+	if size := s.writtenBytes.Load(); s.capacity-size > batchBytes {
+		if err := f.Truncate(size); err != nil {
+			return err
+		}
+	}
+	return f.Sync()
 }
 
 // probeWrite starts a new segment if the directory is not writable and has no backlog. That gives the
@@ -229,23 +236,6 @@ func (v *volume) retryUnlinks() {
 	v.listMu.Unlock()
 	for _, seg := range segs {
 		seg.unlink()
-	}
-}
-
-// closeIdleFiles closes idle files until at most half of the limit are open.
-func (v *volume) closeIdleFiles() {
-	for _, seg := range v.allSegments() {
-		if v.files.open.Load() <= v.files.max/2 {
-			return
-		}
-		seg.closeIdle()
-	}
-}
-
-// wakeIfTooManyOpenFiles wakes the maintenance goroutine if too many files are open.
-func (v *volume) wakeIfTooManyOpenFiles() {
-	if v.files.open.Load() > v.files.max {
-		signal(v.maintainNow)
 	}
 }
 

@@ -135,6 +135,7 @@ func (d *Disk) runVolume(ctx context.Context, v *volume) {
 	wg.Go(func() { v.writeLoop(ctx) })
 	wg.Go(func() { v.maintenanceLoop(ctx) })
 	wg.Go(func() { v.syncLoop(ctx) })
+	wg.Go(func() { v.closeLoop(ctx) })
 	wg.Wait()
 }
 

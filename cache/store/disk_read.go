@@ -237,7 +237,6 @@ func (v *volume) read(e extent, p []byte) error {
 	}
 	_, err = e.seg.ReadAt(p, e.off)
 	v.endRead(slot)
-	v.wakeIfTooManyOpenFiles()
 	if err == nil {
 		v.health.readSucceeded()
 		return nil

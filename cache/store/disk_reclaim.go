@@ -227,6 +227,11 @@ func (v *volume) objectUsesFill(fingerprint, fill uint64) bool {
 }
 
 func (v *volume) readWhole(seg *segment, off int64, length int, sums []uint32) ([]byte, error) {
+	// The caller holds only the segment with the head, which is a newer one after a revalidation.
+	if err := seg.acquire(); err != nil {
+		return nil, err
+	}
+	defer seg.release()
 	b := make([]byte, length)
 	if err := v.read(extent{seg: seg, off: off, n: int64(length)}, b); err != nil {
 		return nil, err

@@ -62,15 +62,6 @@ type segment struct {
 	chargedBytes int64        // bytes charged to the budget
 }
 
-// openFiles counts and limits the files that a volume keeps open.
-type openFiles struct {
-	max  int64
-	open atomic.Int64
-	// handedOver is set when the directory passes to a process that has preloaded it. That process relies
-	// on the list of survivors, and deletes the evicted segments that remain.
-	handedOver atomic.Bool
-}
-
 // batch buffers a part of a segment that is not yet written. Its first n bytes never change.
 type batch struct {
 	off int64
@@ -272,7 +263,7 @@ func (s *segment) fileForWriting() (file, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.file, s.fileCreated = f, true
-	s.files.open.Add(1)
+	s.files.countOpened()
 	return f, nil
 }
 
@@ -355,7 +346,7 @@ func (s *segment) markWritten(n int) {
 	}
 }
 
-// acquire adds a reader, which keeps the file from being unlinked.
+// acquire adds a reader, which keeps the file from being unlinked, or closed as idle.
 func (s *segment) acquire() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -396,7 +387,7 @@ func (s *segment) ensureOpen() (file, error) {
 		return s.file, nil
 	}
 	s.file = f
-	s.files.open.Add(1)
+	s.files.countOpened()
 	return f, nil
 }
 
