@@ -17,8 +17,9 @@ func sliceFingerprint(fill uint64, n int) uint64 {
 
 func fingerprintOf(h Hash) uint64 { return h.Hi }
 
-// lookup reads the head of the object under key. The caller must release the returned segment.
-func (v *volume) lookup(key Key, touch bool) (*segment, slotWord, *objectHead, error) {
+// lookup reads the head of the object under key. If it is for a request, it counts a hit and prefetches the start
+// of the body. The caller must release the returned segment.
+func (v *volume) lookup(key Key, forRequest bool) (*segment, slotWord, *objectHead, error) {
 	fingerprint := fingerprintOf(key.Hash)
 	word := v.index.get(fingerprint)
 	for range 3 {
@@ -34,12 +35,12 @@ func (v *volume) lookup(key Key, touch bool) (*segment, slotWord, *objectHead, e
 			word = v.index.get(fingerprint)
 			continue
 		}
-		h, err := v.readObject(seg, word, key)
+		h, err := v.readObject(seg, word, key, forRequest)
 		if err != nil {
 			seg.release()
 			return nil, 0, nil, err
 		}
-		if touch {
+		if forRequest {
 			v.index.touch(fingerprint)
 		}
 		return seg, word, h, nil
@@ -47,8 +48,14 @@ func (v *volume) lookup(key Key, touch bool) (*segment, slotWord, *objectHead, e
 	return nil, 0, nil, ErrNotFound
 }
 
-func (v *volume) readObject(seg *segment, word slotWord, key Key) (*objectHead, error) {
-	if err := v.loadWithTimeout(headExtent(seg, word)); err != nil {
+// readObject reads the head of the object under key. If that needs the device and withBody is set, the same
+// request to the device brings the start of the body.
+func (v *volume) readObject(seg *segment, word slotWord, key Key, withBody bool) (*objectHead, error) {
+	e := headExtent(seg, word)
+	if withBody { // only prefetched, so that a bad sector in the body does not fail the head
+		e.prefetchBytes = min(bodyStartBytes, int64(word.recordUnits())*unitBytes-e.n)
+	}
+	if err := v.loadWithTimeout(e); err != nil {
 		return nil, fmt.Errorf("disk: read header: %w: %w", ErrNotFound, err)
 	}
 	h, err := v.loadObject(seg, fingerprintOf(key.Hash), word)

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"slices"
 	"time"
+
+	"edgecdn/internal/poison"
 )
 
 // Reclaim evicts the oldest segment. Records that had two hits since they were written are reinserted
@@ -18,6 +20,9 @@ const (
 	pendingDeleteFractionMax = 0.25
 )
 
+// A bodyBuffer holds the body of one record while it is reinserted. The append copies it.
+type bodyBuffer = [sliceMax]byte
+
 // reclaimOldest reinserts the oldest segment's records that had two hits, and evicts the segment. It
 // reports whether it evicted one.
 func (v *volume) reclaimOldest(ctx context.Context) bool {
@@ -30,11 +35,13 @@ func (v *volume) reclaimOldest(ctx context.Context) bool {
 	if err != nil {
 		v.unindexSegment(seg, err)
 	}
+	buf := batchPool.Get().(*[batchBytes]byte)
+	defer poison.Put(&batchPool, buf, buf[:])
 	for _, e := range entries {
 		if e.kind() == kindRemoval {
 			continue // the records that it removes are already evicted
 		}
-		n, err := v.reclaimEntry(ctx, seg, e, int64(reinsertFractionMax*float64(seg.chargedBytes))-reinserted)
+		n, err := v.reclaimEntry(ctx, seg, e, int64(reinsertFractionMax*float64(seg.chargedBytes))-reinserted, buf)
 		if err != nil && ctx.Err() != nil {
 			return false
 		}
@@ -82,7 +89,9 @@ func (v *volume) unindexSegment(seg *segment, reason error) {
 
 // reclaimEntry reinserts or evicts one record of a segment that is being reclaimed. It returns the
 // number of bytes reinserted.
-func (v *volume) reclaimEntry(ctx context.Context, seg *segment, e tableEntry, budget int64) (int64, error) {
+func (v *volume) reclaimEntry(
+	ctx context.Context, seg *segment, e tableEntry, budget int64, buf *bodyBuffer,
+) (int64, error) {
 	word := v.index.get(e.fingerprint)
 	if word == 0 {
 		return 0, nil
@@ -91,7 +100,7 @@ func (v *volume) reclaimEntry(ctx context.Context, seg *segment, e tableEntry, b
 	if !here && word&slotExternalBody == 0 {
 		return 0, nil // a newer record has replaced this one
 	}
-	w, bodyInSegment, err := v.prepareReinsert(seg, e, word)
+	w, bodyInSegment, err := v.prepareReinsert(seg, e, word, buf)
 	if !bodyInSegment {
 		return 0, nil // its body is in another segment
 	}
@@ -142,7 +151,9 @@ func (v *volume) awaitBacklog(ctx context.Context, size int64) error {
 // prepareReinsert returns the write that reinserts a record of seg, or nil if the record has too few
 // hits, has expired or is damaged. bodyInSegment is false if the object does not depend on seg, because
 // its current head and its body are in other segments.
-func (v *volume) prepareReinsert(seg *segment, e tableEntry, word slotWord) (w *recordWrite, bodyInSegment bool, err error) {
+func (v *volume) prepareReinsert(
+	seg *segment, e tableEntry, word slotWord, buf *bodyBuffer,
+) (w *recordWrite, bodyInSegment bool, err error) {
 	if e.kind() == kindSlice || word&slotExternalBody == 0 {
 		if word.hits() < 2 {
 			return nil, true, nil
@@ -158,7 +169,7 @@ func (v *volume) prepareReinsert(seg *segment, e tableEntry, word slotWord) (w *
 		return nil, true, err
 	}
 	if p.kind == kindSlice {
-		w, err = v.prepareSliceReinsert(seg, word, p, rest)
+		w, err = v.prepareSliceReinsert(seg, word, p, rest, buf)
 		return w, true, err
 	}
 	h, err := decodeObject(p, rest)
@@ -177,7 +188,8 @@ func (v *volume) prepareReinsert(seg *segment, e tableEntry, word slotWord) (w *
 	}
 	var body []byte
 	if h.fillID == 0 {
-		if body, err = v.readWhole(seg, off, int(h.meta.Length), h.checksums); err != nil {
+		body = buf[:h.meta.Length]
+		if err := v.readVerified(seg, off, body, h.checksums); err != nil {
 			return nil, true, err
 		}
 	}
@@ -191,7 +203,9 @@ func (v *volume) prepareReinsert(seg *segment, e tableEntry, word slotWord) (w *
 }
 
 // prepareSliceReinsert returns the write that reinserts a slice, or nil if its object no longer exists.
-func (v *volume) prepareSliceReinsert(seg *segment, word slotWord, p recordPrefix, rest []byte) (*recordWrite, error) {
+func (v *volume) prepareSliceReinsert(
+	seg *segment, word slotWord, p recordPrefix, rest []byte, buf *bodyBuffer,
+) (*recordWrite, error) {
 	h, err := decodeSlice(p, rest)
 	if err != nil {
 		return nil, err
@@ -200,8 +214,8 @@ func (v *volume) prepareSliceReinsert(seg *segment, word slotWord, p recordPrefi
 		return nil, nil
 	}
 	off := int64(unitOf(word.pos()))*unitBytes + int64(p.headBytes)
-	body, err := v.readWhole(seg, off, p.bodyBytes, h.checksums)
-	if err != nil {
+	body := buf[:p.bodyBytes]
+	if err := v.readVerified(seg, off, body, h.checksums); err != nil {
 		return nil, err
 	}
 	h.recordPrefix = recordPrefix{bodyBytes: len(body)}
@@ -226,19 +240,19 @@ func (v *volume) objectUsesFill(fingerprint, fill uint64) bool {
 	return err == nil && h.fillID == fill
 }
 
-func (v *volume) readWhole(seg *segment, off int64, length int, sums []uint32) ([]byte, error) {
+// readVerified fills body from off, and compares it with its checksums.
+func (v *volume) readVerified(seg *segment, off int64, body []byte, sums []uint32) error {
 	// The caller holds only the segment with the head, which is a newer one after a revalidation.
 	if err := seg.acquire(); err != nil {
-		return nil, err
+		return err
 	}
 	defer seg.release()
-	b := make([]byte, length)
-	if err := v.read(extent{seg: seg, off: off, n: int64(length)}, b); err != nil {
-		return nil, err
+	if err := v.read(extent{seg: seg, off: off, n: int64(len(body))}, body); err != nil {
+		return err
 	}
-	if !slices.Equal(checksums(nil, b), sums) {
+	if !slices.Equal(checksums(nil, body), sums) {
 		v.stats.checksumErrors.Add(1)
-		return nil, errChecksum
+		return errChecksum
 	}
-	return b, nil
+	return nil
 }

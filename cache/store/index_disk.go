@@ -10,8 +10,8 @@ import (
 //
 //	word 0: the fingerprint, 64 bits of the key's hash
 //	word 1: the record's position in units (40 bits), the units of its head (9),
-//	        hits (2), and three flags: body in another record, slice of a large
-//	        object, header outdated
+//	        hits (2), three flags (body in another record, slice of a large
+//	        object, header outdated), and the units of the whole record (9)
 //
 // A bucket is four slots, one cache line. A key may be in either of two buckets. If both are full, an
 // insert moves other keys to their alternative bucket (cuckoo hashing). So a lookup reads at most two
@@ -52,6 +52,9 @@ const (
 	hitShift  = 49
 	hitMask   = 3
 
+	recordShift    = 55
+	recordUnitsMax = 1<<9 - 1 // also stands for any longer record
+
 	slotExternalBody slotWord = 1 << 52
 	slotSlice        slotWord = 1 << 53
 	// slotOutdated is set if a sweep has replaced the object's header in memory only.
@@ -65,6 +68,8 @@ func makeSlot(pos uint64, headUnits int, flags slotWord) slotWord {
 func (w slotWord) pos() uint64    { return uint64(w) & positionMax }
 func (w slotWord) headUnits() int { return int(w>>headShift) & headMask }
 func (w slotWord) hits() int      { return int(w>>hitShift) & hitMask }
+
+func (w slotWord) recordUnits() int { return int(w >> recordShift) }
 
 // newDiskIndex returns an index with the given limit for its entries.
 func newDiskIndex(entries int64) *diskIndex {

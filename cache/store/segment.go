@@ -107,7 +107,7 @@ func (e tableEntry) hasExternalBody() bool { return e.word>>41&1 != 0 }
 
 // slot returns the index word for the entry's record.
 func (e tableEntry) slot(segmentID uint64) slotWord {
-	var flags slotWord
+	flags := slotWord(min(e.units(), recordUnitsMax)) << recordShift
 	if e.kind() == kindSlice {
 		flags |= slotSlice
 	}

@@ -301,34 +301,31 @@ func (s *slabs) free(b block) {
 	s.release()
 }
 
-// releaseOneFreeSlot returns the pages of one warm slot to the kernel. It returns the bytes freed, or 0
-// if no slot is warm.
+// releaseOneFreeSlot returns the pages of one warm slot to the kernel, from the class whose warm slots are largest
+// in total. It returns the bytes freed, or 0 if it found no warm slot.
 func (s *slabs) releaseOneFreeSlot() int64 {
 	if s.freeResidentBytes.Load() == 0 {
 		return 0
 	}
+	fullest := &s.pageSizeClasses[0]
+	most := 0
 	for i := range s.pageSizeClasses {
-		c := &s.pageSizeClasses[len(s.pageSizeClasses)-1-i]
+		c := &s.pageSizeClasses[i]
 		c.mu.Lock()
-		n := len(c.freeResidentSlots)
-		if n == 0 {
-			c.mu.Unlock()
-			continue
+		bytes := len(c.freeResidentSlots) * c.bytes
+		c.mu.Unlock()
+		if bytes > most {
+			fullest = c
+			most = bytes
 		}
-		slot := c.freeResidentSlots[n-1]
-		c.freeResidentSlots = c.freeResidentSlots[:n-1]
-		c.mu.Unlock()
-		freed := int64(slot.residentBytes)
-		s.dropPages(slot.mem[:slot.residentBytes])
-		slot.residentBytes = 0
-		s.freeResidentBytes.Add(-freed)
-		s.residentBytes.Add(-freed)
-		c.mu.Lock()
-		c.freeUnbackedSlots = append(c.freeUnbackedSlots, slot)
-		c.mu.Unlock()
-		return freed
 	}
-	return 0
+	slot := s.takeResidentSlot(fullest)
+	if slot == nil {
+		return 0
+	}
+	freed := s.shrink(slot, 0)
+	s.freePageSlot(slot)
+	return freed
 }
 
 // shrink returns the slot's pages beyond size to the kernel, if they are enough to justify a system
