@@ -33,3 +33,26 @@ func TestHostsDigest(t *testing.T) {
 		}
 	}
 }
+
+// Old and new nodes compare this digest. The value is what release 0.10 computes, with each type of setting.
+func TestHostsDigestIsStable(t *testing.T) {
+	const text = `
+server: {http: [':80']}
+origins: {web: {url: 'http://127.0.0.1:9000'}}
+hosts:
+  - names: [a.test]
+    origin: web
+    body_bytes: 1KiB
+    cache: {bypass: false, freshness: [{lifetime: 1h, force: true}]}
+    routes: [{path: /team/*, access: {allow: [192.0.2.0/24]}}]
+    rules: [{when: {ports: [80], not: {path: ['*.css']}}, response: {set: {X-A: b}}}]
+`
+	c, err := Parse("edge.yaml", []byte(text), os.LookupEnv)
+	if err != nil {
+		t.Fatal(err)
+	}
+	const want = "41a17c464a11e5889e3ee6fb7ba57df0ab1e8bf8c658672d1fdde404ccf32317"
+	if got := c.HostsDigest(); got != want {
+		t.Errorf("the digest is %s, want %s: rename no key, and change the type of none", got, want)
+	}
+}

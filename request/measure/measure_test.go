@@ -237,3 +237,25 @@ func TestOnlyTheStartOfAUserAgentIsMatched(t *testing.T) {
 		}
 	}
 }
+
+// Old and new nodes compare digests, and find a measure by its key. The values are what release 0.10 computes.
+func TestDigestAndKeyAreStable(t *testing.T) {
+	m := Measure{
+		Target:  Target{Kind: Block, Host: "a.test", Client: "192.0.2.0/24", Agent: "*Bot*"},
+		Except:  "192.0.2.7",
+		Expires: time.Date(2000, 1, 2, 0, 0, 0, 0, time.UTC),
+		By:      "admin",
+	}
+	synctest.Test(t, func(t *testing.T) {
+		s := newSet()
+		if err := s.Put(m, false); err != nil {
+			t.Fatal(err)
+		}
+		const digest = "d0fe23483f31ba8db7524154ba25315cd77350216bbfeb93e0b9949094f20ed4"
+		const key = "db39c65216340e0eb0f754c7cbfec900"
+		if s.Digest() != digest || m.key() != key {
+			t.Errorf(`digest %s and key %s, want %s and %s: give a new field the tag json:",omitzero"`,
+				s.Digest(), m.key(), digest, key)
+		}
+	})
+}
