@@ -91,17 +91,14 @@ func (in *accessCheck) checkOrigin(origin string) accessFindings {
 	check := func(path string) {
 		if in.bypassesViaAlias(path, &s) {
 			found = restrictedPath
-		} else if path != in.path {
+		} else if path != in.path || s.skipRewritingRoutes {
 			found |= in.checkFiles(path, &s)
 		}
 	}
 	served := in.rewrittenPath(cmp.Or(w, &rewriter{}), in.request.Target, in.effectiveRoute.capturePatterns)
-	// Patterns name the paths that clients send, so the host's own rewrite is undone.
-	if hostwide != nil && hostwide.to == nil {
-		if rest, ok := in.cutFolder(served, hostwide.addPrefix); ok {
-			check(rest)
-			check(in.join(hostwide.stripPrefix, rest))
-		}
+	if sent, ok := in.undoHostRewrite(served, origin); ok {
+		check(sent[0])
+		check(sent[1])
 	}
 	s.skipRewritingRoutes = true
 	check(served)
@@ -182,7 +179,9 @@ func (in *accessCheck) bypassesViaIndexOrTry(file string, l *Layout, s *checkSco
 			if !ok {
 				directory, ok = cutSuffixFold(name, l.SecondIndex)
 			}
-			if last = name; in.bypassesViaAlias(name, s) || ok && strings.HasSuffix(directory, "/") && in.bypassesViaAlias(directory, s) {
+			last = name
+			isIndex := ok && strings.HasSuffix(directory, "/")
+			if in.bypassesViaOriginPath(name, s) || (isIndex && in.bypassesViaOriginPath(directory, s)) {
 				return true
 			}
 		}
@@ -190,12 +189,38 @@ func (in *accessCheck) bypassesViaIndexOrTry(file string, l *Layout, s *checkSco
 			if after[0] == '/' {
 				stem = name[:len(stem)+1]
 			}
-			if in.bypassesViaAlias(stem, s) {
+			if in.bypassesViaOriginPath(stem, s) {
 				return true
 			}
 		}
 	}
 	return false
+}
+
+// bypassesViaOriginPath checks a path that leads to a file. If that path is the origin's, it also checks the paths
+// that the host's own rewrite maps to it: a try entry can lead into the host's folder from outside.
+func (in *accessCheck) bypassesViaOriginPath(path string, s *checkScope) bool {
+	if in.bypassesViaAlias(path, s) {
+		return true
+	}
+	if !s.skipRewritingRoutes {
+		return false
+	}
+	sent, ok := in.undoHostRewrite(path, s.origin)
+	allRoutes := *s
+	allRoutes.skipRewritingRoutes = false
+	return ok && (in.bypassesViaAlias(sent[0], &allRoutes) || in.bypassesViaAlias(sent[1], &allRoutes))
+}
+
+// undoHostRewrite returns the two paths that the host's prefixes map to a path of the origin: without strip_prefix,
+// and with it. Patterns name those paths, because clients send them.
+func (in *accessCheck) undoHostRewrite(path, origin string) (sent [2]string, ok bool) {
+	w := in.host.rootRoute.rewriteAt(origin)
+	if w == nil || w.to != nil {
+		return sent, false
+	}
+	rest, ok := in.cutFolder(path, w.addPrefix)
+	return [2]string{rest, in.join(w.stripPrefix, rest)}, ok
 }
 
 // bypassesViaAlias reports whether the request bypasses a restriction on another path to the same

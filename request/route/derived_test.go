@@ -42,6 +42,26 @@ func TestGuardAccountsForHostRewrite(t *testing.T) {
 	}
 }
 
+// A try entry can lead to a file that the host's rewrite serves under a restricted path.
+func TestGuardAccountsForHostRewriteAfterTry(t *testing.T) {
+	for name, host := range restrictedHosts("bucket", "/team/*") {
+		host.Rewrite = &Rewrite{AddPrefix: "/site"}
+		host.Routes = append(host.Routes, Path{"/raw/*", Policy{Rewrite: &Rewrite{StripPrefix: "/raw"}}})
+		table := newTable(t, host)
+		table.SetLayouts(map[string]*Layout{"bucket": {Try: []string{"{path}", "/site{path}"}}})
+		expectOutcomes(t, name, table, map[string]string{"checked": "/team/a", "open": "/a /raw/a /raw/team/a"})
+		if _, r := outcome(table, get("/raw/team/a")); r != nil && !r.ExactPathOnly {
+			t.Errorf("%s: /raw/team/a may be served from /site/team/a, want only from /team/a", name)
+		}
+	}
+	for name, host := range restrictedHosts("bucket", "/app/old/team/*") {
+		host.Rewrite = &Rewrite{StripPrefix: "/app"}
+		table := newTable(t, host)
+		table.SetLayouts(map[string]*Layout{"bucket": {Try: []string{"/v2{path}", "/v2/old{path}"}}})
+		expectOutcomes(t, name, table, map[string]string{"400": "/team/a /app/team/a", "open": "/a /app/a /app/old/a"})
+	}
+}
+
 func TestDeliberateAccessToDerivedPaths(t *testing.T) {
 	host := simpleHost("files", "*")
 	host.Access = loginPolicy.Access

@@ -3,7 +3,7 @@ package route
 // guard.go does the path comparison for all restrictions: credentials, address lists, methods and rules
 // that respond with an error. Routes and rules are chosen by the path as sent, or by interpretation.go.
 // The guard refuses a request if an origin could interpret its path as another path whose restrictions
-// the request would bypass.
+// the request would bypass. docs/internals/guard.md explains its scopes and exceptions.
 
 import (
 	"slices"
@@ -239,7 +239,8 @@ func (in *accessCheck) servesOtherFiles(want *restrictions) bool {
 type checkScope struct {
 	origin          string // if set, only routes that use this origin, under any name
 	pathFromRewrite bool   // the path comes from a rewrite
-	// skipRewritingRoutes excludes routes that rewrite every path, because they protect other content.
+	// skipRewritingRoutes is set for a path as the origin gets it. It excludes routes that rewrite every path,
+	// because they protect other content.
 	skipRewritingRoutes bool
 	// anyMethod ignores method lists. ignoreBlockingRules ignores rules that respond with an error.
 	anyMethod, ignoreBlockingRules bool
