@@ -30,6 +30,7 @@ func (v *volume) reclaimOldest(ctx context.Context) bool {
 	if seg == nil {
 		return false
 	}
+	v.countMemoryHits()
 	reinserted := int64(0)
 	entries, err := v.tableOf(seg)
 	if err != nil {
