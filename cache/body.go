@@ -2,7 +2,8 @@ package cache
 
 // body.go holds the body of a fill while it arrives. The fill's goroutine writes it. Clients read at their own
 // pace, from the store's Writer and later from the committed object. The writer does not wait for slow clients,
-// except in overflow: if the store accepts no more bytes, up to overflowBufMax of them are buffered.
+// except in overflow: if the store accepts no more bytes, up to overflowBufMax of them are buffered, or one read
+// for a single client.
 
 import (
 	"context"
@@ -119,7 +120,8 @@ func (b *growingBody) writeOverflow(ctx context.Context, p []byte) error {
 			b.mu.Unlock()
 			return errAbandoned
 		}
-		if len(b.overflowBuf) == 0 || len(b.overflowBuf)+len(p) <= overflowBufMax && b.overflowTotal.Load() < overflowTotalMax {
+		mayBuffer := len(b.readers) > 1 && b.overflowTotal.Load() < overflowTotalMax // only to decouple readers
+		if len(b.overflowBuf) == 0 || (mayBuffer && len(b.overflowBuf)+len(p) <= overflowBufMax) {
 			b.setOverflowBuf(append(b.overflowBuf, p...))
 			b.written += int64(len(p))
 			b.changed.wake()
@@ -132,6 +134,25 @@ func (b *growingBody) writeOverflow(ctx context.Context, p []byte) error {
 		case <-changed:
 		case <-ctx.Done():
 			return ctx.Err()
+		}
+	}
+}
+
+// awaitSingleReader waits while the only reader of a body in overflow has bytes to read, if more are known to follow.
+// Only the fill's goroutine calls it.
+func (b *growingBody) awaitSingleReader(ctx context.Context) {
+	for b.inOverflow && b.written < b.length {
+		b.mu.RLock()
+		behind := len(b.readers) == 1 && b.readers[0].off < b.written
+		changed := b.changed.waitChan()
+		b.mu.RUnlock()
+		if !behind {
+			return
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
 		}
 	}
 }
@@ -259,8 +280,8 @@ func (b *growingBody) tryRead(p []byte, off int64) (n int, changed <-chan struct
 // readAt returns 0 and nil if no bytes are available yet. The caller holds mu for reading.
 func (b *growingBody) readAt(p []byte, off int64) (int, error) {
 	have := b.written - off
-	if !b.inOverflow && !b.ended && b.written == b.length {
-		have-- // hold back the last byte until the commit, so that the client's next request is a hit
+	if !b.ended && b.written == b.length {
+		have-- // the last byte waits for the trailers, and for the commit, so that the client's next request is a hit
 	}
 	if have <= 0 {
 		switch {

@@ -23,8 +23,9 @@ func TestOverflowBuffersAreBounded(t *testing.T) {
 		var readers []*follower
 		for range fills {
 			f := &fill{body: growingBody{overflowTotal: &c.overflowBytes, inOverflow: true}}
-			r := (&follower{fill: f}).attach()
-			readers = append(readers, r)
+			for range 2 { // a single reader gets no buffer
+				readers = append(readers, (&follower{fill: f}).attach())
+			}
 			done.Go(func() {
 				for n := byte(0); n < size/buffers.Size; n++ {
 					if err := f.body.writeOverflow(t.Context(), bytes.Repeat([]byte{n}, buffers.Size)); err != nil {

@@ -1,0 +1,69 @@
+package cache
+
+// second_request.go decides whether a fill counts as a second request, which a full disk needs to store a body.
+// A full node may fetch a body twice before it keeps it. Clients must notice no other difference.
+//
+// The disk's filters know only recent fetches. They miss the requests that shared a fetch or got a hit, and
+// those whose response was not storable.
+
+import (
+	"errors"
+	"math"
+
+	"edgecdn/cache/policy"
+	"edgecdn/cache/store"
+)
+
+// isSecondRequest reports whether the disk should store f's response even if its filters do not know the key.
+func (f *fill) isSecondRequest() bool {
+	return f.hasFollower() ||
+		f.lookup.resp != nil || // a new version, which must replace the stored one
+		f.purpose == forGuest || // it follows two requests with credentials
+		f.request.Preload
+}
+
+// hasFollower reports whether another request has ever joined f.
+func (f *fill) hasFollower() bool { return f.compressed.Load() != nil }
+
+// overrulesRefusal reports whether err is the disk's refusal of a first request, and f should ask again as the
+// second. Otherwise nobody can join f after such a refusal: the body moves at the pace of its slowest reader, so it
+// must have only one.
+func (f *fill) overrulesRefusal(err error) bool {
+	if !errors.Is(err, store.ErrFirstRequest) {
+		return false
+	}
+	c := f.cache
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if f.isSecondRequest() || f.awaitsGrowingRange() {
+		return true
+	}
+	c.removeFromJoinable(f)
+	return false
+}
+
+// awaitsGrowingRange reports whether the leader waits for a range that only a stored body can supply; see growing.go.
+func (f *fill) awaitsGrowingRange() bool {
+	value, _ := f.request.Field("range")
+	end := policy.SingleRangeEnd(value)
+	return f.body.length < 0 && end > f.body.written && end < math.MaxInt64
+}
+
+// create opens the store's writer for f's whole body. The disk judges a body of known length now.
+func (f *fill) create(key store.Key, meta store.Meta) (store.Writer, error) {
+	writer, err := f.cache.store.Create(key, meta)
+	if f.overrulesRefusal(err) {
+		meta.Wanted = true
+		return f.cache.store.Create(key, meta)
+	}
+	return writer, err
+}
+
+// writeToStore appends p to the stored body. The disk judges a body of unknown length when it outgrows memory.
+func (f *fill) writeToStore(p []byte) (wanted bool, err error) {
+	wanted, err = f.body.writeToStore(p)
+	if f.overrulesRefusal(err) {
+		return f.body.writeToStore(p) // the filters know the key now
+	}
+	return wanted, err
+}
