@@ -112,3 +112,29 @@ func TestDirectWrites(t *testing.T) {
 		})
 	}
 }
+
+// An object that is evicted while it waits for its copy costs another fetch, so operators must see it.
+func TestCopiesOfEvictedObjectsAreCounted(t *testing.T) {
+	b := openTiered(t, t.TempDir()).claim(t, 1, 0)
+	defer b.Close()
+	const size, objects = 100_000, 600 // several times the memory tier, and fewer than the queue holds
+	for i := range objects {
+		if err := b.put(t, fmt.Sprint(i), size, Meta{}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	evicted := int64(0)
+	for len(b.copyQueue) > 0 {
+		c := <-b.copyQueue
+		if b.memory.index.find(c.object.key()) == nil {
+			evicted++
+		}
+		if err := b.copyToDisk(c.object); err != nil {
+			t.Fatal(err)
+		}
+		b.endCopy(c)
+	}
+	if dropped := b.Stats().CopiesDropped; evicted == 0 || dropped != evicted {
+		t.Errorf("%d copies are counted as dropped, want those of the %d evicted objects", dropped, evicted)
+	}
+}
