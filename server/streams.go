@@ -50,7 +50,6 @@ func (s *Server) offerToStreams(hello *tls.ClientHelloInfo) bool {
 
 // serveStream passes the connection to the stream that claimed it.
 func (c *conn) serveStream() {
-	setStallTimeout(c.Conn, 0) // streams have their own timeouts
 	c.streamHandover.serve(c.Conn, append(c.streamHandover.bytesRead, c.TakePeeked()...))
 }
 

@@ -19,6 +19,7 @@ func (c *conn) isIdle() bool { return len(c.streams) == 0 }
 // loop, which would then drop the request that they carry.
 func (c *conn) beginIdle(now time.Time) {
 	c.idleSince = now
+	c.idleDelivery = delivery{}
 	c.idleTimeout = c.listener.Connections.IdleTimeout(c.requestCount > 0)
 }
 
@@ -39,8 +40,15 @@ func (c *conn) extendIdleTimeout() {
 func (c *conn) handleIdleTimeout() {
 	switch {
 	case !c.idleTimeout.Shortened:
+		if c.checkDelivery(&c.idleDelivery, gate.UnackedBytes(c.nc) > shutdownFramesBytes, 1) {
+			c.idleTimeout.Duration = c.lastReadTime.Sub(c.idleSince) + c.listener.Limits().StallTimeout
+			return
+		}
 		c.engine.stats.Idle.Add(1)
 	case c.writing || c.pendingBytes() > 0 || gate.UnackedBytes(c.nc) > 0:
+		if !c.idleDelivery.queued { // from now on, only progress extends limits.idle_timeout
+			c.idleDelivery = c.beginDelivery()
+		}
 		c.extendIdleTimeout()
 		return
 	default:

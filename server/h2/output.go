@@ -173,6 +173,7 @@ func (c *conn) frameData() {
 		s.sendWindow -= int64(n)
 		c.sendWindow -= int64(n)
 		c.sentBodyBytes += int64(n)
+		s.framedUpTo = c.sentBodyBytes
 		s.writeMeter.AddBytes(n)
 		c.floodBudgets.grant(floodWindow, n/dataBytesPerGrant*windowUpdatesPerGrant)
 		if len(s.data) == 0 || s.sendWindow <= 0 {
