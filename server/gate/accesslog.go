@@ -12,11 +12,18 @@ import (
 	"os"
 	"sync"
 	"time"
+
+	"edgecdn/internal/machine"
 )
 
 const (
-	// logBufferBytes limits the pending lines. A second buffer of this size may be being written.
-	logBufferBytes = 1 << 20
+	// logBytesPerCore limits the pending lines, so that a busy node of any size outlasts the same stall of its log.
+	// A core counts only with logMemoryPerCore, because a small container may see all cores of its host.
+	logBytesPerCore  = 512 << 10
+	logMemoryPerCore = 256 << 20
+	logBytesMin      = 1 << 20
+	// logFlushBytes of pending lines wake the writer, so that the buffers grow larger only in a stall.
+	logFlushBytes = logBytesMin / 2
 	// logFlushInterval is the time between periodic flushes.
 	logFlushInterval = 200 * time.Millisecond
 	// logStopGrace limits the final flush when the node stops.
@@ -31,6 +38,8 @@ type accessLog struct {
 	stats  *Stats
 	log    *slog.Logger
 
+	pendingBytesMax int // a second buffer of this size may be being written
+
 	mu           sync.Mutex
 	pendingLines []byte // complete lines, not yet written
 	spareBuffer  []byte // swapped with pending on each flush
@@ -38,8 +47,15 @@ type accessLog struct {
 	reopenCh     chan struct{} // asks the writer to reopen the file
 }
 
+// logBufferBytes returns the limit of pending lines for a machine.
+func logBufferBytes(cores int, memory int64) int {
+	cores = min(cores, int(memory/logMemoryPerCore))
+	return max(cores*logBytesPerCore, logBytesMin)
+}
+
 func newAccessLog(config AccessLog, stats *Stats, log *slog.Logger) (*accessLog, error) {
 	l := &accessLog{path: config.Path, stats: stats, log: log, wake: make(chan struct{}, 1), reopenCh: make(chan struct{}, 1)}
+	l.pendingBytesMax = logBufferBytes(machine.Cores(), machine.Memory())
 	switch config.Format {
 	case "off":
 		return l, nil
@@ -76,15 +92,15 @@ func (l *accessLog) write(x *Exchange, took time.Duration) {
 	}
 	x.logLine = l.format(x.logLine[:0], &x.logRecord)
 	l.mu.Lock()
-	if len(l.pendingLines)+len(x.logLine) > logBufferBytes {
+	if len(l.pendingLines)+len(x.logLine) > l.pendingBytesMax {
 		l.mu.Unlock()
 		l.stats.LogDropped.Add(1)
 		return
 	}
 	l.pendingLines = append(l.pendingLines, x.logLine...)
-	half := len(l.pendingLines) > logBufferBytes/2
+	due := len(l.pendingLines) > logFlushBytes
 	l.mu.Unlock()
-	if half {
+	if due {
 		select {
 		case l.wake <- struct{}{}:
 		default:

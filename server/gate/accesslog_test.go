@@ -7,12 +7,14 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
 
+	"edgecdn/internal/machine"
 	"edgecdn/internal/reason"
 	"edgecdn/request/message"
 )
@@ -140,5 +142,48 @@ func TestOnlyTheJSONLogLooksUpTheCountry(t *testing.T) {
 		if n := testing.AllocsPerRun(10, func() { l.pendingLines = l.pendingLines[:0]; l.write(x, 0) }); n != 0 {
 			t.Errorf("%s: %v allocations", format, n)
 		}
+	}
+}
+
+func TestLogBufferGrowsWithTheMachine(t *testing.T) {
+	for _, tt := range []struct {
+		cores  int
+		memory int64
+		want   int
+	}{
+		{1, 128 << 20, 1 << 20},
+		{2, 64 << 30, 1 << 20},
+		{8, 16 << 30, 4 << 20},
+		{32, 64 << 30, 16 << 20},
+		{128, 512 << 20, 1 << 20}, // a container without a CPU quota
+		{128, 2 << 30, 4 << 20},
+	} {
+		if got := logBufferBytes(tt.cores, tt.memory); got != tt.want {
+			t.Errorf("%d cores and %d MiB: got %d bytes, want %d", tt.cores, tt.memory>>20, got, tt.want)
+		}
+	}
+}
+
+func TestStalledLogKeepsLinesForEachCore(t *testing.T) {
+	const cores = 8
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(cores))
+	stats := new(Stats)
+	l, err := newAccessLog(AccessLog{}, stats, slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	x := &Exchange{listener: &Listener{Gate: new(Gate)}}
+	for len(l.wake) == 0 {
+		l.write(x, 0)
+	}
+	if got := len(l.pendingLines); got > 512<<10+len(x.logLine) {
+		t.Errorf("the writer is woken at %d bytes, want 512 KiB", got)
+	}
+	for stats.LogDropped.Load() == 0 {
+		l.write(x, 0)
+	}
+	want := logBufferBytes(cores, machine.Memory())
+	if got := len(l.pendingLines); got > want || got+len(x.logLine) <= want {
+		t.Errorf("the first line is dropped at %d bytes, want %d", got, want)
 	}
 }

@@ -12,7 +12,6 @@ package gate
 
 import (
 	"math"
-	"runtime"
 	"sync"
 	"syscall"
 	"time"
@@ -43,7 +42,7 @@ type workload interface {
 	// responses counts the responses in progress, except long-lived ones, and all that have ended.
 	responses() (inProgress int64, ended uint64)
 	cpuTime() time.Duration
-	// timePass starts a pass through the scheduler's queue, and calls done after it. It does not block.
+	// timePass starts a pass (pass.go), and calls done after it. It does not block.
 	timePass(done func(took time.Duration))
 }
 
@@ -212,9 +211,5 @@ func (processWorkload) cpuTime() time.Duration {
 }
 
 func (processWorkload) timePass(done func(took time.Duration)) {
-	go func() {
-		began := time.Now()
-		runtime.Gosched()
-		done(time.Since(began))
-	}()
+	go func() { done(awaitPass()) }()
 }
