@@ -56,7 +56,7 @@ MUTATE ?= request/access request/access/htpasswd request/access/signedurl cache/
 .PHONY: help build dist package image release install run quick test test-full test-release search bench check setup mutate clean
 .PHONY: bench-peers bench-release bench-limits bench-short bench-hitratio bench-store soak fuzz simulate test-kubernetes
 .PHONY: setup-full setup-release check-basic check-shell check-js check-idle check-full-idle check-modules deploy-test
-.PHONY: compile compile-full unit unit-short race without-race e2e e2e-busy e2e-waiting e2e-install $(REPORT)
+.PHONY: compile compile-full unit unit-short race without-race many-cores e2e e2e-busy e2e-waiting e2e-install $(REPORT)
 
 help: ## print this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -103,7 +103,7 @@ test: ## set up; gofmt, vet, the short unit and end-to-end tests, and ten seeds 
 test-full: export EDGE_FULL = 1
 test-full: setup setup-full ## like test, plus all linters, the race detector, the slow tests and the previous release
 	@$(MAKE) -j3 timed-check-full-idle timed-e2e-busy timed-e2e-waiting
-	@$(MAKE) -j2 timed-race timed-e2e-install timed-$(if $(EDGE_FULL_LIST),without-race,unit)
+	@$(MAKE) -j2 timed-race timed-e2e-install timed-$(if $(EDGE_FULL_LIST),without-race,unit) timed-many-cores
 	@echo "SKIPPED: packages, containers, Kubernetes, older releases and endurance (make test-release runs them)"
 
 # -k continues after a step that fails.
@@ -238,6 +238,10 @@ without-race: $(REPORT)
 	$(GOTEST) -json -run "^($$(sed -n 's/^func \(Test[^(]*\).*/\1/p' $$files | paste -sd '|'))$$" $$(dirname $$files | sort -u) | $(REPORT)
 	$(GOTEST) -run '$(SEEDED)' ./purge
 	$(GOTEST) ./server/congestion
+
+# More than two cores measure overload in another way. With -exec, only the tests get the setting, and not the compiler.
+many-cores: $(REPORT)
+	EDGE_FULL= $(GOTEST) -json -short -exec 'env GOMAXPROCS=8' ./server ./server/gate ./node | $(REPORT)
 
 # Tests with large dependencies are modules of their own.
 check-modules:
