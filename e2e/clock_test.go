@@ -5,11 +5,8 @@ package e2e
 // adds an offset from a mapped file. The source of edge itself is unchanged.
 
 import (
-	"encoding/json"
 	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -35,42 +32,12 @@ var wrongBy = func() *int64 {
 // buildWithClock builds an edge binary whose wall clock is shifted by the seconds in the file EDGE_TEST_CLOCK.
 func buildWithClock(t *testing.T) string {
 	t.Helper()
-	root, err := exec.Command("go", "env", "GOROOT").Output()
-	if err != nil {
-		t.Fatal(err)
-	}
-	// A downloaded Go is in the module cache, whose paths an overlay cannot name.
-	linkedRoot := filepath.Join(t.TempDir(), "go")
-	noError(t, os.Symlink(strings.TrimSpace(string(root)), linkedRoot))
-	t.Setenv("GOROOT", linkedRoot)
-	original := filepath.Join(linkedRoot, "src", "time", "time.go")
-	text, err := os.ReadFile(original)
-	if err != nil {
-		t.Fatal(err)
-	}
-	patched := string(text)
-	for _, change := range [][2]string{
-		{"func Now() Time {\n\tsec, nsec, mono := runtimeNow()\n", "func Now() Time {\n\tsec, nsec, mono := runtimeNow()\n\tsec += *wrongBy\n"},
-		{"import (\n", "import (\n\t\"syscall\"\n\t\"unsafe\"\n"},
-	} {
-		if strings.Count(patched, change[0]) != 1 {
-			t.Fatalf("%s is not as this test knows it: look for %q", original, change[0])
-		}
-		patched = strings.Replace(patched, change[0], change[1], 1)
-	}
-	dir := t.TempDir()
-	writeFile(t, filepath.Join(dir, "time.go"), patched+clockPatch)
-	overlay, err := json.Marshal(map[string]any{"Replace": map[string]string{original: filepath.Join(dir, "time.go")}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	writeFile(t, filepath.Join(dir, "overlay.json"), string(overlay))
-	program := filepath.Join(dir, "edge")
+	const now = "func Now() Time {\n\tsec, nsec, mono := runtimeNow()\n"
 	// Nearly every package depends on time and is compiled again, which is quicker without inlining.
-	if out, err := build("edge", program, "-gcflags=all=-l -dwarf=false", "-overlay", filepath.Join(dir, "overlay.json")); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	return program
+	return buildPatched(t, []patch{
+		{"time/time.go", now, clockPatch + now + "\tsec += *wrongBy\n"},
+		{"time/time.go", "import (\n", "import (\n\t\"syscall\"\n\t\"unsafe\"\n"},
+	}, "-gcflags=all=-l -dwarf=false")
 }
 
 // startWithClock starts the node with a program from buildWithClock, and shifts its clock by off.
