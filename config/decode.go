@@ -40,6 +40,7 @@ type decoder struct {
 	problems                             []Problem
 	warnings                             []Problem
 	omittedProblems                      int // problems beyond collectedProblemsMax
+	omittedWarnings                      int // warnings beyond problemsMax
 	valueCount                           int
 	// fieldCache caches fieldsOf: a large file has the same blocks thousands of times.
 	fieldCache map[reflect.Type]map[string][]int
@@ -83,9 +84,15 @@ func (d *decoder) report(path, text string) {
 
 // warn records a warning about a valid setting that is probably a mistake.
 func (d *decoder) warn(path, text string) {
-	if len(d.warnings) < problemsMax {
-		d.warnings = append(d.warnings, Problem{d.fileName, d.nearestLine(path), path, d.maskSecrets(text)})
+	if len(d.warnings) == problemsMax {
+		d.omittedWarnings++
+		return
 	}
+	text = d.maskSecrets(text) // first, because a part of a secret would not be recognised
+	if len(text) > warningBytesMax {
+		text = strings.ToValidUTF8(text[:warningBytesMax], "") + "..."
+	}
+	d.warnings = append(d.warnings, Problem{d.fileName, d.nearestLine(path), path, text})
 }
 
 // nearestLine returns the line of a key, or of the nearest enclosing key that is in the file.

@@ -9,6 +9,9 @@ import (
 // problemsMax limits the number of problems reported at once.
 const problemsMax = 100
 
+// warningBytesMax limits the text of a warning, which can quote a value. Nodes send their warnings to each other.
+const warningBytesMax = 1024
+
 // Problem is one error or warning in a configuration.
 type Problem struct {
 	File string
