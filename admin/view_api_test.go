@@ -20,9 +20,11 @@ func testView(o *Operations) *view.View {
 		HostsVersion:  func() view.HostsVersion { return view.HostsVersion{} },
 		Members:       func() []view.Member { return []view.Member{{Name: "a", Self: true}} },
 		LatencyBounds: []time.Duration{time.Millisecond},
-		State:         func() (view.State, []view.Endpoint) { return view.State{}, []view.Endpoint{{Origin: "web"}} },
-		Problems:      func() []view.Problem { return []view.Problem{{Level: view.Warning, What: "soon"}} },
-		Explain:       func(q view.ExplainQuery) view.NodeExplanation { return view.NodeExplanation{URL: q.URL} },
+		State: func() (view.State, []view.Endpoint) {
+			return view.State{ConfigWarnings: []string{configWarning}}, []view.Endpoint{{Origin: "web"}}
+		},
+		Problems: func() []view.Problem { return []view.Problem{{Level: view.Warning, What: "soon"}} },
+		Explain:  func(q view.ExplainQuery) view.NodeExplanation { return view.NodeExplanation{URL: q.URL} },
 	})
 	s := view.Summary{Host: "www.example.com", Target: "/orders", Status: 200}
 	v.Record(&s, func() view.Request { return view.Request{Summary: s} })

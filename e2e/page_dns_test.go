@@ -22,6 +22,7 @@ dns:
   listen: ["{http}"]
   ` + pageDNSZones + `
   probe: {kind: "off"}
+  response_limits: {"off": true, slip: 5} # causes a warning
   nodes:
     - {name: fra-1, site: fra, place: "50.1,8.7", addresses: [192.0.2.1]}
     - {name: iad-1, site: iad, place: "39.0,-77.5", addresses: [192.0.2.2]}
@@ -102,6 +103,9 @@ func TestPageForStandaloneDNS(t *testing.T) {
 	}
 	p.awaitText("#dns-sites", `fra\savailable\s\d+\s3\s75.0 %[^]*nrt\savailable\s\d+\s1\s25.0 %[^]*syd\sunavailable\s0\s[^]*add a city database`)
 	p.awaitText("#countries", `jnb\n.*South Africa`)
+
+	p.focusAndPressEnter("#warning-count")
+	p.awaitText("#config-warnings", `^1 warning about the configuration\s+\S+ dns.response_limits.slip: [^(]+$`)
 
 	p.explainClient("<img/src=x>")
 	p.awaitText("#notice", `"<img/src=x>" is not an address`)

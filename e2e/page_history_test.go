@@ -35,7 +35,7 @@ func TestPageHistory(t *testing.T) {
 	p.focusAndPressEnter("#ranges [href$='24h']")
 	p.await("$('#past-requests path.failed')?.getBBox().height > 10")
 	p.await("$('#past-requests svg').textContent.includes('last bar unfinished')")
-	p.awaitText("#past-requests figcaption", `totals of the range[^]*errors [1-9]\d*$`)
+	p.awaitText("#past-requests figcaption", `totals of the range[^]*errors [1-9]\d*\s+4xx 0$`)
 	p.awaitText("#past", `Server errors[^]*\nHosts\n[^]*\nNodes\n[^]*Origin dead is down[^]*Most requested`)
 	p.awaitText("[aria-label=Events]", "Start of version")
 

@@ -145,6 +145,9 @@ func (n *node) configStatus() admin.ConfigStatus {
 	if s.LastError != "" {
 		st.LastErrorAt = &s.LastErrorAt
 	}
+	for _, w := range n.reloader.Current().Warnings() {
+		st.Warnings = append(st.Warnings, w.String())
+	}
 	return st
 }
 

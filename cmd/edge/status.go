@@ -27,7 +27,7 @@ type statusCmd struct {
 
 // Help implements kong.HelpProvider.
 func (c *statusCmd) Help() string {
-	return `Lists the problems of all nodes first, by severity. Fails if the node is unreachable or not ready, so it can be used as a health check.
+	return `Lists the problems of all nodes first, by severity. Fails if the node is unreachable or not ready, so it can be used as a health check. Warnings about this node's configuration come last, and do not change the exit code.
 
 Examples:
 
@@ -141,6 +141,9 @@ func printStatus(stdout io.Writer, st *admin.Status) {
 	row("config", fmt.Sprintf("%s, loaded %s, %s, %d refused", file, st.Config.Loaded.Local().Format(time.DateTime), pluralize(int64(st.Config.Reloads), "reload"), st.Config.Failures))
 	if st.Config.LastError != "" {
 		row("", "the last reload was refused: "+strings.ReplaceAll(st.Config.LastError, "\n", "\n\t"))
+	}
+	for _, warning := range st.Config.Warnings {
+		row("", "warning: "+view.Printable(warning))
 	}
 }
 
