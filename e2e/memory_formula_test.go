@@ -30,7 +30,7 @@ import (
 )
 
 const (
-	connectionsPerGiB = 12_500
+	connectionsPerGiB = 15_000
 	// The terms of the formula, with the default memory cache.
 	baseMemoryBytes                                  = 256<<20*5/4 + 512<<20
 	idleConnBytes, downloadConnBytes, extraQUICBytes = 64 << 10, 256 << 10, 128 << 10
