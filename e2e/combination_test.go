@@ -138,7 +138,8 @@ func runCombination(t *testing.T, program string, seed uint64, coverage *counter
 	})
 }
 
-// checkNodes fails the test if a node has crashed, has logged released memory, or has not released a share.
+// checkNodes fails the test if a node has crashed, has logged released memory, or has not released a share
+// or its memory reserve.
 func (r *comboRound) checkNodes() {
 	for _, n := range r.nodes {
 		if !n.running() || metricSum(r.t, n.node, "edge_panics_total") > 0 {
@@ -150,6 +151,9 @@ func (r *comboRound) checkNodes() {
 			}
 		}
 		awaitEmptyLedgers(r.t, n.node)
+		eventually(r.t, "no request holds a part of the memory reserve", func() bool {
+			return strings.Contains(n.metrics(r.t), "\nedge_memory_reserve_requests 0\n")
+		})
 	}
 }
 

@@ -42,6 +42,9 @@ func newShareFixture(t *testing.T, severalOrigins bool) *shareFixture {
 		if holders != 0 || f.stats.HandlersBusy.Load() != 0 {
 			t.Errorf("%d holders and %d busy handlers remain, want none", holders, f.stats.HandlersBusy.Load())
 		}
+		if n := f.stats.ReserveHandlers.Load(); n != 0 {
+			t.Errorf("%d requests remain in the memory reserve, want none", n)
+		}
 	})
 	return f
 }
@@ -57,14 +60,20 @@ func (f *shareFixture) newClient() netip.AddrPort {
 
 func sameClient() netip.AddrPort { return netip.MustParseAddrPort("192.0.2.1:1000") }
 
-// send begins a request that stays open, and returns it if it gets a handler.
-func (f *shareFixture) send(method, host, target string, client netip.AddrPort) *Exchange {
+// begin begins a request that stays open.
+func (f *shareFixture) begin(method, host, target string, client netip.AddrPort) *Exchange {
 	x := f.Begin(message.HTTP1)
 	f.open = append(f.open, x)
 	x.Request.Method = method
 	x.Request.Authority = host
 	x.Request.Target = target
 	x.Request.Client = client
+	return x
+}
+
+// send begins a request, and returns it if it gets a handler.
+func (f *shareFixture) send(method, host, target string, client netip.AddrPort) *Exchange {
+	x := f.begin(method, host, target, client)
 	if x.Decide() != Handle {
 		return nil
 	}
