@@ -84,6 +84,10 @@ var fullNodeStories = map[string]func(*twin){
 			w.age()
 		}
 	},
+	"response to a POST": func(w *twin) {
+		w.setOrigin(w.slowResponse(w.body, append(cacheableText, "Content-Location", "/a")...))
+		w.send("POST")
+	},
 	"preload": func(w *twin) {
 		w.note(w.cache.Preload(w.t.Context(), w.request("GET", "/a"), func(int64) {}))
 		w.age()
@@ -158,9 +162,11 @@ func (w *twin) note(values ...any) {
 	w.seen = append(w.seen, strings.TrimSpace(fmt.Sprintln(values...)))
 }
 
-// get notes what a client gets, apart from what tells a hit from a miss.
-func (w *twin) get(fields ...message.Field) {
-	got := w.do(w.t.Context(), w.request("GET", "/a", fields...))
+func (w *twin) get(fields ...message.Field) { w.send("GET", fields...) }
+
+// send notes what a client gets, apart from what tells a hit from a miss.
+func (w *twin) send(method string, fields ...message.Field) {
+	got := w.do(w.t.Context(), w.request(method, "/a", fields...))
 	for _, name := range []string{"Cache-Status", "Age", "Date"} {
 		got.sentHeader.Del(name)
 	}

@@ -45,7 +45,7 @@ func (f *fill) storePost(resp *http.Response, got *policy.Received) *storingBody
 	meta := f.meta(p, resp.ContentLength)
 	writer, err := c.store.Create(c.store.Hasher().Key(f.key), meta)
 	if err != nil {
-		c.stats.StoreErrors.Add(1)
+		c.countStoreError(err)
 		return nil
 	}
 	return &storingBody{fill: f, response: p, meta: meta, body: resp.Body, writer: writer}
@@ -86,7 +86,7 @@ func (k *storingBody) Read(p []byte) (int, error) {
 func (k *storingBody) commitIfComplete() {
 	defer k.writer.Abort()
 	if k.err != nil {
-		k.cache.stats.StoreErrors.Add(1)
+		k.cache.countStoreError(k.err)
 	} else if k.complete && k.store(k.key, k.meta, commitOf(k.writer)) == nil {
 		k.cache.stats.Stored.Add(1)
 	}

@@ -67,3 +67,10 @@ func (f *fill) writeToStore(p []byte) (wanted bool, err error) {
 	}
 	return wanted, err
 }
+
+// countStoreError counts a body that the store has refused. One that waits for its second request is no error.
+func (c *Cache) countStoreError(err error) {
+	if !errors.Is(err, store.ErrFirstRequest) {
+		c.stats.StoreErrors.Add(1)
+	}
+}
