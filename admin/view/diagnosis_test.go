@@ -177,3 +177,12 @@ func TestReasonNamesTheParameterThatVaries(t *testing.T) {
 		}
 	}
 }
+
+// A body that waits for its second request is cacheable, but edge explain must say why it is not stored.
+func TestFirstRequestIsExplained(t *testing.T) {
+	n := &testNode{View: New(Config{})}
+	first := request(Fetched, "/film.mp4")
+	first.Detail = "first-request"
+	n.recordRequests(1, first)
+	checkEqual(t, "explain", n.LastUncacheable(first.Host, first.Target).Text, Reason("first-request"))
+}

@@ -209,7 +209,7 @@ func (c *recorder) LastUncacheable(host, target string) (last Unstored) {
 		for i := range g.slots {
 			if r := &g.slots[i]; r.Target == target && r.Host == host && r.Method == "GET" && r.Kind != Local && r.Start.After(latest) {
 				latest, last = r.Start, Unstored{}
-				if r.Kind == Uncacheable {
+				if r.Kind == Uncacheable || r.Detail == reason.FirstRequest.String() {
 					d := r.diagnose()
 					last = Unstored{reason.Parse(d.cause), d.status, d.withStatus(d.reason())}
 				}

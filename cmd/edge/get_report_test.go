@@ -27,6 +27,9 @@ func TestExplainCacheStatus(t *testing.T) {
 			"earlier: c had no cached response for this URL and contacted the origin", "b served it from the cache",
 			"a had a stale response and contacted the owner b; the owner b revalidated the cached response (304)",
 		}},
+		{"first request", "edge; detail=first-request", []string{
+			"edge did not cache it yet: a full disk stores a body over 1 MiB on its second request",
+		}},
 		{"false is not said", "edge; hit=?0; stored=?0", []string{"edge gave no details"}},
 		{"unknown reason", "edge; fwd=mood", []string{"edge contacted the origin (mood)"}},
 		{"wrong types", `edge; ttl="x"; fwd-status=ok`, []string{"edge gave no details"}},
