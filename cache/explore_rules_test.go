@@ -24,6 +24,7 @@ const (
 	lostStaleCopy   rule = "the stored body is lost without a hard purge"
 	lostFreshCopy   rule = "a response from after the purge is not kept"
 	failedRequest   rule = "a request fails although the origin works"
+	refusedInDemand rule = "a full disk refuses a new version, or a body that several requests share"
 )
 
 // owed has the earliest times that a request may get. They are fixed when it arrives.
@@ -40,6 +41,7 @@ type referee struct {
 	clock     int
 	owed      owed
 	refreshed bool // a GET after the purge has got a fresh response
+	refused   bool // a client's response was not stored, as a first request
 	broken    []rule
 }
 
@@ -92,9 +94,15 @@ func (r *referee) judgeResponse(o owed, method string, got *recorder, isScripted
 	}
 	age, _ := strconv.Atoi(got.sentHeader.Get("Age"))
 	fresh := r.judge(o, got.sentHeader.Get("Cache-Control"), decodedBody(got), age < exploredTTL)
-	if fresh && o.fresh != 0 && method == http.MethodGet {
-		r.mu.Lock()
-		defer r.mu.Unlock()
+	status := got.sentHeader.Get("Cache-Status")
+	isFirst := strings.Contains(status, "first-request")
+	r.forbid(refusedInDemand, isFirst && strings.Contains(status, "collapsed"))
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch {
+	case isFirst:
+		r.refused = true
+	case fresh && o.fresh != 0 && method == http.MethodGet:
 		r.refreshed = true
 	}
 }
@@ -123,6 +131,7 @@ func (w *world) checkAftermath() {
 	mustBeStored := w.scenario.state != "missing" && r.owedNow().content == 0 && !mayBeGone
 	e := w.explain()
 	r.forbid(lostStaleCopy, mustBeStored && e.Copy == nil)
+	r.forbid(refusedInDemand, mustBeStored && r.refused)
 	r.forbid(lostFreshCopy, r.refreshed && !mayBeStale && e.Action != ActionHit)
 	w.send("GET", answerWith(503)) // an outage reveals a stale copy
 	synctest.Wait()

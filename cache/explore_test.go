@@ -10,7 +10,7 @@ package cache
 //	explore_rules_test.go       what must hold in every order
 //	explore_world_test.go       the cache, with an origin and a store at which operations stop
 //
-// It is exhaustive only at those stops. It has one node, no disk, no restart and no fence, so a race within the
+// It is exhaustive only at those stops. It has one node, no real disk, no restart and no fence, so a race within the
 // store needs a test like those in store/floor_test.go.
 
 import (
@@ -34,6 +34,7 @@ type scenario struct {
 	inMemory                bool // readers share the stored header; see stoppingStore.detach
 	givesUp                 bool // the sweep does not wait for fetches in flight
 	slowSweep               bool // the sweep stops again before the purge leaves the table
+	aged                    bool // the store acts like a full disk that has forgotten the page; see stoppingStore.admit
 }
 
 func (s scenario) String() string {
@@ -69,12 +70,16 @@ func exploredGroups() map[string][]scenario {
 	givesUp := scenario{firstGrain: atStore, givesUp: true}
 	coarse := scenario{firstGrain: atOrigin, secondGrain: atOrigin}
 	mixed := scenario{firstGrain: atStore, secondGrain: atOrigin}
+	aged := scenario{firstGrain: atStore, aged: true}
+	agedCoarse := scenario{firstGrain: atOrigin, secondGrain: atOrigin, aged: true}
 	groups := map[string][]scenario{
 		"one":     fine.with(plain, all, none, "url soft"),
 		"givesUp": givesUp.with("plain-fresh plain-stale", all, none, "url soft"),
 		"shapes":  fine.with(shapes, "get withdraw", none, "tag soft"),
 		"two":     coarse.with("plain-stale", "get get503 post", "get own head", "tag soft"),
 		"writes":  mixed.with("plain-missing plain-stale", "put invalidate", "get", none),
+		"aged":    aged.with("plain-missing plain-stale", "get200 preload peer", none, "url soft"),
+		"agedTwo": agedCoarse.with("plain-missing", "get", "get", "tag"),
 	}
 	if !testlevel.Release() {
 		return groups
@@ -87,6 +92,8 @@ func exploredGroups() map[string][]scenario {
 	groups["three"] = fine.with("plain-stale", "get get503 withdraw", "get put evict", "tag soft")
 	groups["memory"] = inMemory.with(plain, all, none, "url soft")
 	groups["slowSweep"] = slowSweep.with("plain-stale", all, none, "url soft")
+	groups["agedShapes"] = aged.with(varied+" plain-swr gzip-missing", "get200 post", none, "url soft")
+	groups["moreAgedTwo"] = agedCoarse.with("plain-missing plain-stale", "get200", "get own", "tag soft")
 	return groups
 }
 
