@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v4"
@@ -27,6 +28,9 @@ hosts:
 
 // loginCookieNames are the session cookies of the applications that examples are written for.
 var loginCookieNames = map[string]string{"wordpress": "wordpress_logged_in_1", "wordpress-remote": "wordpress_logged_in_1", "mediawiki": "wiki_session", "drupal": "SESS1", "lemmy": "jwt", "nextjs": "sid"}
+
+// revalidatingExamples revalidate every request, without cookies.
+var revalidatingExamples = []string{"package-mirror", "registry", "updates"}
 
 func shippedConfigSites(r *comboRound) (all []fixedConfigSite) {
 	add := func(name, text string) {
@@ -132,7 +136,7 @@ func (s *comboSite) addApplication(example string) {
 		"/invoice": append([]string{"Content-Type", "application/pdf"}, bothValidatorHeaders...),
 	} {
 		page := undeclaredPersonalPage(folder+path, header)
-		page.looksStatic = page.looksStatic && example != "package-mirror" // that example revalidates every request, without cookies
+		page.looksStatic = page.looksStatic && !slices.Contains(revalidatingExamples, example)
 		page.beforeProbes = sendInOrder(a, guestC.with(outageHeader, "503"), b, guestC)
 		s.serve(page)
 	}
