@@ -62,7 +62,7 @@ func dialDevice(ctx context.Context, address string) (net.Conn, error) {
 	return dialer.DialContext(ctx, "tcp", address)
 }
 
-// downloadAsDevice reads 14 segments in each stall timeout, which is less than an HTTP/2 frame. After four
+// downloadAsDevice reads 10 segments in each stall timeout, which is less than an HTTP/2 frame. After four
 // timeouts it reads the rest at full speed.
 func (c *client) downloadAsDevice(path, want string, stall time.Duration) error {
 	slowPhase, cancel := context.WithTimeout(context.Background(), 4*stall)
@@ -71,7 +71,7 @@ func (c *client) downloadAsDevice(path, want string, stall time.Duration) error 
 	defer transport.CloseIdleConnections()
 	transport.DialContext = func(ctx context.Context, _, address string) (net.Conn, error) {
 		nc, err := dialDevice(ctx, address)
-		return deviceConn{Conn: nc, interval: stall / 14, hurry: slowPhase.Done()}, err
+		return deviceConn{Conn: nc, interval: stall / 10, hurry: slowPhase.Done()}, err
 	}
 	request, err := http.NewRequest("GET", c.baseURL+path, nil)
 	if err != nil {
