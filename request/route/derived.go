@@ -101,6 +101,7 @@ func (in *accessCheck) checkOrigin(origin string) accessFindings {
 		check(sent[1])
 	}
 	s.skipRewritingRoutes = true
+	s.rewriteCancelsOut = served == in.path
 	check(served)
 	return found
 }
@@ -209,6 +210,7 @@ func (in *accessCheck) bypassesViaOriginPath(path string, s *checkScope) bool {
 	sent, ok := in.undoHostRewrite(path, s.origin)
 	allRoutes := *s
 	allRoutes.skipRewritingRoutes = false
+	allRoutes.rewriteCancelsOut = in.effectiveRoute.rewriteAt(s.origin).samePrefixes(in.host.rootRoute.rewriteAt(s.origin))
 	return ok && (in.bypassesViaAlias(sent[0], &allRoutes) || in.bypassesViaAlias(sent[1], &allRoutes))
 }
 
@@ -253,7 +255,7 @@ func (in *accessCheck) bypassesViaAlias(other string, s *checkScope) bool {
 		}
 	}
 	route := in.host.find(other)
-	if !s.pathFromRewrite && route.contains(in.path) {
+	if (!s.pathFromRewrite || s.rewriteCancelsOut) && route.contains(in.path) {
 		route = in.matchedRoute // at least as specific
 	}
 	return in.bypassesRestriction(other, route, active, s)

@@ -1,6 +1,9 @@
 package route
 
-import "testing"
+import (
+	"fmt"
+	"testing"
+)
 
 func tableWithLayouts(t *testing.T, host Host) *Table {
 	table := newTable(t, host)
@@ -59,6 +62,21 @@ func TestGuardAccountsForHostRewriteAfterTry(t *testing.T) {
 		table := newTable(t, host)
 		table.SetLayouts(map[string]*Layout{"bucket": {Try: []string{"/v2{path}", "/v2/old{path}"}}})
 		expectOutcomes(t, name, table, map[string]string{"400": "/team/a /app/team/a", "open": "/a /app/a /app/old/a"})
+	}
+}
+
+// A route that lifts a deny list works with a rewrite of the host as it does without one.
+func TestHostRewriteRefusesNoMoreSpecificRoute(t *testing.T) {
+	for _, rewrite := range []*Rewrite{nil, {AddPrefix: "/site"}} {
+		host := simpleHost("files", "*")
+		host.Rewrite = rewrite
+		host.Access = Access{Deny: []string{"192.0.2.0/24"}}
+		lifted := Policy{Access: Access{Deny: []string{}}}
+		unchanged := Policy{Access: lifted.Access, Rewrite: &Rewrite{}}
+		host.Routes = []Path{{"/", lifted}, {"/blocked", lifted}, {"/help/*", lifted}, {"/terms", unchanged}}
+		expectOutcomes(t, fmt.Sprint("rewrite ", rewrite), tableWithLayouts(t, host), map[string]string{
+			"open": "/ /blocked /help /help/ /help/a /terms", "checked": "/a /index.html /blocked.html",
+		})
 	}
 }
 

@@ -239,6 +239,9 @@ func (in *accessCheck) servesOtherFiles(want *restrictions) bool {
 type checkScope struct {
 	origin          string // if set, only routes that use this origin, under any name
 	pathFromRewrite bool   // the path comes from a rewrite
+	// rewriteCancelsOut is set if the rewrite changed nothing or was undone, so that only try or an index
+	// leads from the requested path to the alias.
+	rewriteCancelsOut bool
 	// skipRewritingRoutes is set for a path as the origin gets it. It excludes routes that rewrite every path,
 	// because they protect other content.
 	skipRewritingRoutes bool
