@@ -261,7 +261,8 @@ func TestHeaderTimeoutLimitsTheHandshake(t *testing.T) {
 					time.Sleep(test.pause)
 					return nil
 				}
-				done <- tls.Client(device, &tls.Config{InsecureSkipVerify: true, VerifyConnection: checkSlowly}).Handshake()
+				config := &tls.Config{InsecureSkipVerify: true, VerifyConnection: checkSlowly}
+				done <- tls.Client(device, config).Handshake()
 			}()
 			secure, _ := engine.handshake(&conn{Conn: accepted}, nil)
 			if completed := secure != nil; completed != test.completes {

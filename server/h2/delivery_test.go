@@ -114,7 +114,8 @@ func TestSteadyClientGetsWhatTheKernelHolds(t *testing.T) {
 				e := start(t, setup{limits: limits, handler: func(w http.ResponseWriter, _ *http.Request) {
 					_, _ = w.Write(make([]byte, size))
 				}})
-				w := e.dialWithSmallBuffer(t, http2.Setting{ID: http2.SettingInitialWindowSize, Val: uint32(test.window)})
+				window := http2.Setting{ID: http2.SettingInitialWindowSize, Val: uint32(test.window)}
+				w := e.dialWithSmallBuffer(t, window)
 				w.get(1, "/")
 				readUntil(w, func(*http2.HeadersFrame) bool { return true })
 				if test.drain {
