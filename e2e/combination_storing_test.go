@@ -25,6 +25,7 @@ var storageFixedConfigSites = []fixedConfigSite{
 	{"outage", onApplication, probeOutages},
 	{"static", onApplication, probeStaticFiles},
 	{"freshness", onApplication, probeFreshnessRules},
+	{"everything", onApplication, probeCacheEverything},
 	{"updates", onApplication, probeStoredResponseUpdates},
 	{"fallback", onApplication, func(d dice, s *comboSite) { probeFallbackResponses(d, s, "") }},
 	{"error-page", onApplication, func(d dice, s *comboSite) { probeFallbackResponses(d, s, ", status: 404") }},
@@ -106,6 +107,31 @@ func probeDeclaredPersonalPages(d dice, s *comboSite) {
 		w.Header().Set("Set-Cookie", "session="+r.Header.Get("X-Visitor"))
 		sendDocument(w, r, doc)
 	}}, memberA, memberB)
+}
+
+// probeCacheEverything checks that no rule shares a page behind Authorization, here or in a later cache, and that
+// the browser TTL leaves a member's bypassed page private.
+func probeCacheEverything(_ dice, s *comboSite) {
+	s.host.add(`cache: {key: {only: true}, stale_while_revalidate: 1h, freshness: [{lifetime: 1h, force: true, ` +
+		`ignore: [no-store, no-cache, private], cache_control: "public, max-age=600"}]}`)
+	s.configurePath(true, "/account", `cache: {bypass: true}`)
+	staysPrivate := func(v *comboVisit) { v.mustBePrivate = true }
+	a := memberA.with("Authorization", "Bearer $").withEdit(staysPrivate)
+	b := memberB.with("Authorization", "Bearer $").withEdit(staysPrivate)
+	for i, header := range [][]string{
+		{"Cache-Control", "no-store, no-cache, must-revalidate"},
+		{"Cache-Control", "max-age=0, private, must-revalidate"},
+		{"Cache-Control", "public, max-age=0"},
+		{"Cache-Control", "public, max-age=0", "Age", "3600"},
+		{"Cache-Control", "public", "Expires", "0"},
+		{"Cache-Control", "s-maxage=0"},
+		{"Cache-Control", "must-revalidate", "Last-Modified", pastHTTPDate},
+	} {
+		s.probe(comboResource{path: fmt.Sprint("/password/", i), header: header, reads: readsHeader("Authorization"),
+			shouldFail: func(r *comboRequest) bool { return r.header.Get("Authorization") == "" },
+			failStatus: http.StatusUnauthorized}, a, guestC, b)
+	}
+	s.probe(personalPage("/account", "Cache-Control", "no-store"), sessionA, sessionB)
 }
 
 func probeUndeclaredPersonalPages(_ dice, s *comboSite) {
