@@ -165,11 +165,16 @@ func TestOneBackgroundRevalidationPerKey(t *testing.T) {
 }
 
 func TestFollowerIsSparedItsLeadersLargeHeader(t *testing.T) {
+	t.Run("not sent", func(t *testing.T) { testFollowerIsSpared(t, message.ErrHeaderTooLarge) })
+	t.Run("GOAWAY", func(t *testing.T) { testFollowerIsSpared(t, message.ErrRiskyRequest) })
+}
+
+func testFollowerIsSpared(t *testing.T, leadersError error) {
 	withFixture(t, func(t *testing.T, b *fixture) {
 		b.setOrigin(func(r *http.Request) (*http.Response, error) {
 			time.Sleep(time.Second)
 			if r.Header.Get("X-Large") != "" {
-				return nil, message.ErrHeaderTooLarge
+				return nil, leadersError
 			}
 			return originResponse(200, http.NoBody, 0, "Cache-Control", "max-age=60")(r)
 		})

@@ -71,7 +71,8 @@ type Config struct {
 	Retries Retries `yaml:"retries"`
 	// Hedged requests: a second attempt when the first is slow.
 	Hedging Hedging `yaml:"hedging"`
-	// Maximum open connections to each endpoint. Further requests wait. Default: 2048.
+	// Maximum open connections to each endpoint. Further requests wait. HTTP/2 requests with a large
+	// header or trailers are counted separately. Default: 2048.
 	Connections int `yaml:"connections"`
 	// Maximum open WebSockets, event streams and gRPC calls to the origin; more get 503. They count toward
 	// `connections` and `concurrency` only if one of those is set, and neither this key nor `tickets`.
