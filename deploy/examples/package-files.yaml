@@ -1,5 +1,6 @@
 # Package downloads from a private bucket, in the layout of crates.io. A second bucket
-# takes over when the first fails.
+# takes over when the first fails. Everybody gets the same copy, so do not use this TTL with an
+# origin that checks cookies.
 server:
   http: [":80"] # https: docs/guides/tls.md
 origins:

@@ -1,4 +1,5 @@
 # Live HLS and DASH, a protected stream, and a library in a bucket. See docs/guides/video.md.
+# Every viewer gets the same copy, so do not use these TTLs with an origin that checks cookies.
 server:
   http: [":80"] # https: docs/guides/tls.md
 origins:
