@@ -22,3 +22,18 @@ b,,0,0,0,0,0,0,not included: silent
 		t.Errorf("got %v\n%swant\n%s", err, got, want)
 	}
 }
+
+func TestUsageForSomeHostsHasNoFigureForPeers(t *testing.T) {
+	for want, origins := range map[string][]history.Origin{" -": nil, " 0 B": {}} {
+		var out strings.Builder
+		if err := printUsage(&out, &history.Report{Nodes: []history.Node{{Name: "a"}}, Origins: origins}); err != nil {
+			t.Fatal(err)
+		}
+		_, nodes, _ := strings.Cut(out.String(), "TO PEERS\n")
+		for _, row := range strings.Split(nodes, "\n")[:2] {
+			if !strings.HasSuffix(row, want) {
+				t.Errorf("got the row %q, want it to end with %q", row, want)
+			}
+		}
+	}
+}
