@@ -54,6 +54,9 @@ func (c *Config) warnIneffective(d *decoder) {
 	if c.DNS != nil {
 		limits := block{d, "dns.response_limits", c.DNS.ResponseLimits, dnsgeo.Config{}.WithDefaults().ResponseLimits}
 		limits.warnUnusedIf(c.DNS.ResponseLimits.Off, "with off: true", "answers", "empty", "errors", "slip", "networks")
+		dns := block{d, "dns", *c.DNS, dnsgeo.Config{}.WithDefaults()}
+		dns.warnUnusedIf(len(c.DNS.Listen) == 0, "without dns.listen: when.countries uses the built-in table",
+			"places.databases")
 	}
 	if c.dnsOnly {
 		return

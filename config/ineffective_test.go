@@ -21,8 +21,9 @@ func wantWarnings(t *testing.T, base, at string, cases map[string]string) {
 
 func TestIneffectiveSettings(t *testing.T) {
 	wantWarnings(t, minimalConfig, "server:", map[string]string{
-		"cluster: {weight: 5}\n": "edge.yaml:1: cluster.weight: has no effect without cluster.listen",
-		"publish: {keep: 3}\n":   "publish.keep: has no effect",
+		"cluster: {weight: 5}\n":                    "edge.yaml:1: cluster.weight: has no effect without cluster.listen",
+		"dns: {places: {databases: [config.go]}}\n": "dns.places.databases: has no effect without dns.listen",
+		"publish: {keep: 3}\n":                      "publish.keep: has no effect",
 		"streams: {s: {listen: [':5'], endpoints: [{address: 'a:6'}], health: {fall: 1}}}\n": "streams.s.health.fall: has no effect",
 	})
 	wantWarnings(t, minimalConfig, "http:", map[string]string{

@@ -9,6 +9,7 @@ import (
 	"io"
 	"maps"
 	"mime"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -93,6 +94,18 @@ func (p pageCache) loadRoute(r *Route) (problems error) {
 func (r *Route) RefusalPage(status int) (ErrorPage, bool) {
 	page, ok := r.PageFor(status)
 	return page, ok && page.Status == 0 && len(page.Body) <= fixedBodyBytesMax
+}
+
+// warnLargePage reports a page for 503 that RefusalPage cannot return because of its size.
+func (f Fallback) warnLargePage(at string, r reporter) {
+	if f.Page == "" && f.Pages == nil {
+		return
+	}
+	own := Route{errorPages: f.withShorthandsExpanded().Resolved}
+	page, _ := own.PageFor(http.StatusServiceUnavailable)
+	if info, err := os.Stat(page.file); err == nil && info.Size() > fixedBodyBytesMax {
+		r.add(at, "%s is larger than 64 KiB, so visitors get plain text instead during edge maintenance", page.file)
+	}
 }
 
 // fixedResponse compiles r for the route rt. r's file must already have been read.

@@ -61,6 +61,7 @@ func warnPolicy(at string, p *Policy, r reporter) {
 	if share, bypass := p.Events.Share, p.Cache.Bypass; share != nil && *share && bypass != nil && *bypass {
 		r.add(at+".events.share", "has no effect with cache.bypass: remove the bypass; event streams are never cached")
 	}
+	p.Fallback.warnLargePage(at+".fallback", r)
 	p.Rewrite.warn(at+".rewrite", r)
 	p.Fallback.Rewrite.warn(at+".fallback.rewrite", r)
 	warnPlaceholders(at+".request", p.Request, false, r)
