@@ -7,7 +7,7 @@
 #
 # BuildKit sets TARGETARCH from --platform; the classic builder needs --build-arg.
 
-ARG GO_IMAGE=golang:1.26
+ARG GO_IMAGE=golang:1.27
 FROM ${GO_IMAGE} AS source
 WORKDIR /src
 COPY go.mod go.sum ./

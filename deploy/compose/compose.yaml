@@ -9,7 +9,7 @@ x-edge: &edge
   build:
     context: ../..
     target: edge
-    args: {GO_IMAGE: "${GO_IMAGE:-golang:1.26}"}
+    args: {GO_IMAGE: "${GO_IMAGE:-golang:1.27}"}
   restart: unless-stopped
   stop_grace_period: 90s
   depends_on: [origin]
@@ -31,7 +31,7 @@ services:
     build:
       context: ../..
       target: origin
-      args: {GO_IMAGE: "${GO_IMAGE:-golang:1.26}"}
+      args: {GO_IMAGE: "${GO_IMAGE:-golang:1.27}"}
     restart: unless-stopped
     networks: {cdn: {ipv4_address: 172.30.250.2}}
 
