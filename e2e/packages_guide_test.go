@@ -48,6 +48,7 @@ func forEachRepository(t *testing.T, test func(*packageRepository)) {
 // localise points the guide's text at the node and the key.
 func (r *packageRepository) localise(text string) string {
 	return strings.NewReplacer("https://packages.example.com", "http://"+r.node.http,
+		"--prefix packages.example.com", "--prefix "+r.node.http,
 		"/etc/apt/keyrings", r.dir, "/etc/pki/rpm-gpg", r.dir).Replace(text)
 }
 
@@ -111,16 +112,19 @@ func TestPackageGuideWithApt(t *testing.T) {
 			Dir::Log %[1]q; Dir::State::status "/dev/null"; APT::Sandbox::User "root";
 			Acquire::http::Proxy "DIRECT";`, r.dir))
 		r.run("mkdir -p lists/partial; mkdir -m 755 tool tool/DEBIAN")
-		for i, version := range []string{"1.0", "1.0+b1", "1.0+b1"} { // the last one replaces a file
+		for i, version := range []string{"1.0", "1.0+b1", "1.0+b1", "1.0+b1"} { // the last two replace a file
 			file := "tool_" + version + "_all.deb"
 			writeFile(r.t, filepath.Join(r.dir, "tool/DEBIAN/control"), fmt.Sprintf(
 				"Package: tool\nVersion: %s\nArchitecture: all\nMaintainer: Example\nDescription: build %d\n",
 				version, i))
 			r.run("dpkg-deb -Zgzip --build tool repo/apt/" + file)
 			r.run(readManual(r.t).take(r.t, "packages.md", "apt-ftparchive"))
-			r.release(releaseAges[i])
+			r.release(releaseAges[min(i, 2)])
 			if i == 2 && !r.published {
-				r.run(readManual(r.t).take(r.t, "packages.md", "edge purge"))
+				r.run(readManual(r.t).take(r.t, "packages.md", "edge purge --wait https"))
+			}
+			if i == 3 && !r.published {
+				r.run(readManual(r.t).take(r.t, "packages.md", "edge purge --wait --prefix"))
 			}
 			r.run(fmt.Sprintf(`rm -f tool_*.deb
 				apt-get update -o APT::Update::Error-Mode=any
