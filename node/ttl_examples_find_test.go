@@ -86,7 +86,7 @@ func ttlExamplesInPage(t *testing.T, file, page string) (all []ttlExample) {
 				}
 			}
 			if strings.Contains(codeSpan.ReplaceAllString(line, ""), "lifetime:") {
-				t.Errorf("%s: put this line into a fenced block or between backquotes, so that it is tested: %s", file, line)
+				t.Errorf("%s: put this into a fenced block or backquotes, so that it is tested: %s", file, line)
 			}
 		}
 	}
@@ -178,7 +178,8 @@ func prepareExample(t *testing.T, e ttlExample) *preparedExample {
 	hosts := hostsOf(parsed)
 	for i, host := range hosts {
 		h := exampleHost{domain: fmt.Sprintf("host%d.test", i), targets: []string{"/page"}}
-		for _, policy := range slices.Concat([]yamlMap{host}, listAt[yamlMap](host, "routes"), listAt[yamlMap](host, "rules")) {
+		policies := slices.Concat([]yamlMap{host}, listAt[yamlMap](host, "routes"), listAt[yamlMap](host, "rules"))
+		for _, policy := range policies {
 			openToProbes(policy)
 			h.targets = append(h.targets, targetsOf(policy)...)
 			h.responses = append(h.responses, p.markRules(policy)...)
@@ -188,7 +189,7 @@ func prepareExample(t *testing.T, e ttlExample) *preparedExample {
 		p.hosts = append(p.hosts, h)
 	}
 	if len(p.unreached) == 0 {
-		t.Fatalf("found no lifetime in this example: write a whole file or the keys of a host, or extend hostsOf\n%s", e.yaml)
+		t.Fatalf("found no lifetime: write a whole file or the keys of a host, or extend hostsOf\n%s", e.yaml)
 	}
 	text, err := yaml.Dump(yamlMap{"hosts": hosts})
 	if err != nil {

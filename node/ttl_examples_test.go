@@ -91,7 +91,7 @@ func TestExamplesWithATTLKeepMembersApart(t *testing.T) {
 			site := startRuleSite(t, "origins: {members: {url: "+origin.URL+", breaker: {\"off\": true}}}\n"+p.hostsYAML)
 			v := newMemberVisits(t, site, p)
 			if leaks := v.leaks("Authorization", "Bearer "+memberSecret); leaks != nil {
-				t.Errorf("a guest got the response to a request with Authorization, which no example may allow: %v", leaks[0])
+				t.Errorf("a guest got the response to Authorization, which no example may allow: %v", leaks[0])
 			}
 			checkSharingIsListed(t, e, v.leaks("Cookie", "session="+memberSecret))
 			for _, rule := range p.unreached {

@@ -113,7 +113,7 @@ func TestNoRuleGivesAGuestMoreThanTheOriginAllows(t *testing.T) {
 			shared := p.Response(rt)
 			for _, age := range []float64{0, 45, 61, 100} {
 				if servesUnasked(shared, age) && (forbidden || !servesUnasked(own, age)) {
-					t.Errorf("route %q: a guest gets %q at the age of %v s, want a request to the origin", name, text, age)
+					t.Errorf("route %q: a guest gets %q at age %v, want a request to the origin", name, text, age)
 				}
 			}
 		}

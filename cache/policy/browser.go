@@ -80,7 +80,8 @@ func madePrivate(value string) string {
 
 // applyClientCacheControl replaces the caching headers with the route's cache_control. It resets Date
 // and Age, so that the client's TTL starts now.
-func applyClientCacheControl(r *message.Request, fields []message.Field, status int, contentType string, stored bool, now time.Time) []message.Field {
+func applyClientCacheControl(r *message.Request, fields []message.Field, status int, contentType string, stored bool,
+	now time.Time) []message.Field {
 	control := clientCacheControl(r, status, contentType, fields, stored, now)
 	if control == "" {
 		return fields
