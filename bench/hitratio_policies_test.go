@@ -7,84 +7,7 @@ import (
 	"github.com/dgraph-io/ristretto/v2"
 )
 
-// This file implements the eviction policies that edge's is compared with. They follow their authors'
-// descriptions, but count bytes instead of objects. They are not safe for concurrent use and store no
-// bodies.
-
-// A cachePolicy simulates a cache. request reports whether the request was a hit.
-type cachePolicy interface {
-	request(key uint64, size int64) bool
-}
-
-type node struct {
-	key        uint64
-	size       int64
-	prev, next *node
-	freq       int
-	list       *nodeList
-	rank       float64
-	index      int
-}
-
-// nodeList is a doubly linked list with the oldest node at the front.
-type nodeList struct {
-	front, back *node
-	bytes       int64
-}
-
-func (c *nodeList) push(n *node) {
-	n.list, n.prev, n.next = c, c.back, nil
-	if c.back != nil {
-		c.back.next = n
-	} else {
-		c.front = n
-	}
-	c.back = n
-	c.bytes += n.size
-}
-
-func (c *nodeList) remove(n *node) {
-	if n.prev != nil {
-		n.prev.next = n.next
-	} else {
-		c.front = n.next
-	}
-	if n.next != nil {
-		n.next.prev = n.prev
-	} else {
-		c.back = n.prev
-	}
-	n.prev, n.next, n.list = nil, nil, nil
-	c.bytes -= n.size
-}
-
-type lru struct {
-	limit int64
-	nodes map[uint64]*node
-	list  nodeList
-}
-
-func newLRU(limit int64) cachePolicy { return &lru{limit: limit, nodes: map[uint64]*node{}} }
-
-func (c *lru) request(key uint64, size int64) bool {
-	if n := c.nodes[key]; n != nil {
-		c.list.remove(n)
-		c.list.push(n)
-		return true
-	}
-	if size > c.limit {
-		return false
-	}
-	n := &node{key: key, size: size}
-	c.nodes[key] = n
-	c.list.push(n)
-	for c.list.bytes > c.limit {
-		old := c.list.front
-		c.list.remove(old)
-		delete(c.nodes, old.key)
-	}
-	return false
-}
+// This file has further policies like those of policies.go, for the comparison with the memory tier.
 
 // sieve implements SIEVE: a FIFO queue whose eviction hand skips objects that were hit since it last
 // passed them.
@@ -130,85 +53,31 @@ func (c *sieve) evict() {
 	delete(c.nodes, n.key)
 }
 
-// s3fifo implements S3-FIFO: a small queue with 10 % of the capacity, a main queue with two-bit
-// frequency counters, and a ghost queue as large as the main one.
-type s3fifo struct {
-	limit              int64
-	nodes, ghosts      map[uint64]*node
-	small, main, ghost nodeList
-}
-
-func newS3FIFO(limit int64) cachePolicy {
-	return &s3fifo{limit: limit, nodes: map[uint64]*node{}, ghosts: map[uint64]*node{}}
-}
-
-func (c *s3fifo) request(key uint64, size int64) bool {
-	if n := c.nodes[key]; n != nil {
-		n.freq = min(n.freq+1, 3)
-		return true
-	}
-	if size > c.limit {
-		return false
-	}
-	for c.small.bytes+c.main.bytes+size > c.limit {
-		c.evict()
-	}
-	n := &node{key: key, size: size}
-	c.nodes[key] = n
-	if g := c.ghosts[key]; g != nil {
-		c.ghost.remove(g)
-		delete(c.ghosts, key)
-		c.main.push(n)
-	} else {
-		c.small.push(n)
-	}
-	return false
-}
-
-func (c *s3fifo) evict() {
-	if c.small.bytes >= c.limit/10 || c.main.front == nil {
-		n := c.small.front
-		c.small.remove(n)
-		if n.freq > 0 {
-			n.freq = 0
-			c.main.push(n)
-			return
-		}
-		delete(c.nodes, n.key)
-		c.ghosts[n.key] = n
-		c.ghost.push(n)
-		for c.ghost.bytes > c.limit*9/10 {
-			g := c.ghost.front
-			c.ghost.remove(g)
-			delete(c.ghosts, g.key)
-		}
-		return
-	}
-	n := c.main.front
-	c.main.remove(n)
-	if n.freq > 0 {
-		n.freq--
-		c.main.push(n)
-		return
-	}
-	delete(c.nodes, n.key)
-}
-
 // gdsf implements Greedy-Dual-Size-Frequency: it ranks objects by frequency divided by size, with
 // ageing.
 type gdsf struct {
 	limit, used int64
 	age         float64
-	nodes       map[uint64]*node
+	nodes       map[uint64]*rankedNode
 	heap        rankHeap
 }
 
-type rankHeap []*node
+type rankedNode struct {
+	node
+	rank  float64
+	index int
+}
+
+type rankHeap []*rankedNode
 
 func (h rankHeap) Len() int           { return len(h) }
 func (h rankHeap) Less(i, j int) bool { return h[i].rank < h[j].rank }
 func (h rankHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i]; h[i].index, h[j].index = i, j }
-func (h *rankHeap) Push(x any)        { x.(*node).index = len(*h); *h = append(*h, x.(*node)) }
+func (h *rankHeap) Push(x any) {
+	n := x.(*rankedNode)
+	n.index = len(*h)
+	*h = append(*h, n)
+}
 func (h *rankHeap) Pop() any {
 	old := *h
 	n := old[len(old)-1]
@@ -216,7 +85,7 @@ func (h *rankHeap) Pop() any {
 	return n
 }
 
-func newGDSF(limit int64) cachePolicy { return &gdsf{limit: limit, nodes: map[uint64]*node{}} }
+func newGDSF(limit int64) cachePolicy { return &gdsf{limit: limit, nodes: map[uint64]*rankedNode{}} }
 
 func (c *gdsf) request(key uint64, size int64) bool {
 	if n := c.nodes[key]; n != nil {
@@ -229,12 +98,12 @@ func (c *gdsf) request(key uint64, size int64) bool {
 		return false
 	}
 	for c.used+size > c.limit {
-		n := heap.Pop(&c.heap).(*node)
+		n := heap.Pop(&c.heap).(*rankedNode)
 		c.age = n.rank
 		c.used -= n.size
 		delete(c.nodes, n.key)
 	}
-	n := &node{key: key, size: size, freq: 1, rank: c.age + 1/float64(max(size, 1))}
+	n := &rankedNode{node: node{key: key, size: size, freq: 1}, rank: c.age + 1/float64(max(size, 1))}
 	c.nodes[key] = n
 	c.used += size
 	heap.Push(&c.heap, n)

@@ -22,7 +22,7 @@ import (
 )
 
 // topicTimeout ends a measurement that hangs.
-const topicTimeout = time.Hour
+const topicTimeout = 2 * time.Hour
 
 // settings holds the command-line flags.
 type settings struct {

@@ -125,9 +125,9 @@ After ` + "`make build`" + `, the command under a table repeats it. Unless noted
 
 // topicPageOrder come first on the page, in this order.
 var topicPageOrder = []string{
-	"visits", "workload", "network", "failover", "neighbours", "http1", "http1-tls", "http2", "http3", "disk", "disk-tls",
-	"visitor", "miss", "pass", "pass-h2", "handshakes", "overload", "uplink", "live", "burst", "latency", "heap", "large",
-	"idle", "layer4-tcp", "layer4-udp", "dns", "steering",
+	"visits", "workload", "offload", "network", "failover", "neighbours", "http1", "http1-tls", "http2", "http3",
+	"disk", "disk-tls", "visitor", "miss", "pass", "pass-h2", "handshakes", "overload", "uplink", "live", "burst",
+	"latency", "heap", "large", "idle", "layer4-tcp", "layer4-udp", "dns", "steering",
 }
 
 // loadResults reads all results in a directory, in the order of the page.

@@ -8,7 +8,9 @@ import (
 )
 
 // exactTopics are counted or computed, so their figures are not rounded.
-var exactTopics = []string{"crawlers", "small-machines", "failover", "neighbours", "heap", "hitratio", "steering"}
+var exactTopics = []string{
+	"crawlers", "small-machines", "failover", "neighbours", "heap", "hitratio", "offload", "steering",
+}
 
 // exactRows matches the names of rows with counts.
 var exactRows = regexp.MustCompile(`origin requests|failed requests|^purges|^receipts`)

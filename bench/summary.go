@@ -25,8 +25,12 @@ var leadingHeadlines = []headline{
 	{"a visit, HTTP/2, CPU", "visits", "CPU, 64 visitors, HTTP/2", []string{"nginx"}},
 	{"whole node, CPU", "workload", "CPU", []string{"nginx", "Traffic Server", "Varnish"}},
 	{"whole node, ten times the objects, CPU", "workload", "10×: CPU", []string{"nginx"}},
+	{"whole node, full disk, CPU", "workload", "full disk: CPU", []string{"nginx"}},
 	{"whole node, edge over HTTP/3, CPU", "workload", "HTTP/3: CPU", []string{"nginx"}},
 	{"whole node, p99", "workload", "p99", []string{"nginx"}},
+	{"origin requests of a full cache, steady traffic", "offload", "zipf", []string{"nginx"}},
+	{"origin requests of a full cache, news", "offload", "news", []string{"nginx"}},
+	{"origin requests of a full cache, frequent deploys", "offload", "deploys", []string{"nginx"}},
 }
 
 // headlines follow the rows of the network topic. They include the cases in which edge loses.

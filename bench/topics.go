@@ -39,6 +39,10 @@ func allBenchmarkTopics(s *suite) []*benchmarkTopic {
 	return []*benchmarkTopic{
 		{name: "visits", title: "A visit to a page", note: visitsNote, customMeasure: measureVisits},
 		{name: "workload", title: "A whole node's traffic", customMeasure: measureWorkload},
+		{
+			name: "offload", title: "What a full cache keeps from the origin", note: offloadNote,
+			customMeasure: measureOffload,
+		},
 		{name: "network", title: "Visitors on real networks", customMeasure: measureNetwork},
 		{
 			name: "http1", title: "Memory hits over plain HTTP/1.1", description: "wrk, 32 connections, 16 URLs of each size. " + netHTTPDescription, note: http1Note,

@@ -59,16 +59,29 @@ func newTrace(catalogue, half int) *workloadTrace {
 // zipfDraws returns n random numbers in [0, objects). The probability of i is proportional to
 // 1/(i+1)^zipfExponent.
 func zipfDraws(random *rand.Rand, objects, n int) []int {
-	weights, sum := make([]float64, objects), 0.0
-	for i := range weights {
-		sum += math.Pow(float64(i+1), -zipfExponent)
-		weights[i] = sum
-	}
+	weights := zipfWeights(objects, zipfExponent)
 	draws := make([]int, n)
 	for i := range draws {
-		draws[i], _ = slices.BinarySearch(weights, random.Float64()*sum)
+		draws[i] = drawWeighted(random, weights)
 	}
 	return draws
+}
+
+// zipfWeights returns the running sums of 1/(i+1)^exponent.
+func zipfWeights(objects int, exponent float64) []float64 {
+	weights := make([]float64, objects)
+	sum := 0.0
+	for i := range weights {
+		sum += math.Pow(float64(i+1), -exponent)
+		weights[i] = sum
+	}
+	return weights
+}
+
+// drawWeighted returns a random index, given the running sums of the weights.
+func drawWeighted(random *rand.Rand, weights []float64) int {
+	i, _ := slices.BinarySearch(weights, random.Float64()*weights[len(weights)-1])
+	return i
 }
 
 // replay requests each path once and returns the sorted latencies of the successful requests, in

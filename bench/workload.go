@@ -24,6 +24,8 @@ const (
 	// The larger trace has about twice the bytes. It gets twice the disk space, so that neither trace
 	// causes evictions from disk.
 	workloadDiskGiB, workloadLargeDiskGiB = 6, 12
+	// workloadFullDiskGiB is full before the warm-up ends.
+	workloadFullDiskGiB = 1
 )
 
 // workloadServer describes a server in the workload topic. It is started with an empty cache for each
@@ -67,6 +69,8 @@ func measureWorkload(ctx context.Context, s *suite, t *benchmarkTopic) (*result,
 	r.Note = fmt.Sprintf("In the HTTP/3 rows, quic-go's client sends the measured requests to another node, and nginx still uses HTTP/2. "+
 		"The 10× rows draw as many requests from ten times the objects and reach %d of them, %.1f GB. With %d GiB, the disk again holds them all. "+
 		"More of the requests are misses, so compare the ratios to nginx.", large.objects, float64(large.bytes)/1e9, workloadLargeDiskGiB)
+	r.Note += fmt.Sprintf(" The rows with a full disk have the first trace and %d GiB. "+
+		"nginx checks its size only every 10 s, so it keeps more than that.", workloadFullDiskGiB)
 	tallies, err := s.replayOnServers(ctx, append(workloadServers, workloadServer{edgeOverHTTP3, (*suite).startWorkloadEdge}), usual, workloadDiskGiB)
 	if err != nil {
 		return nil, err
@@ -83,6 +87,11 @@ func measureWorkload(ctx context.Context, s *suite, t *benchmarkTopic) (*result,
 		return nil, err
 	}
 	r.addWorkload("10×: ", t.servers, large, tallies)
+	tallies, err = s.replayOnServers(ctx, workloadServers[:2], usual, workloadFullDiskGiB)
+	if err != nil {
+		return nil, err
+	}
+	r.addWorkload("full disk: ", t.servers, usual, tallies)
 	return r, nil
 }
 

@@ -53,6 +53,13 @@ func TestTracesFitTheirDisks(t *testing.T) {
 	}
 }
 
+func TestWarmupFillsTheSmallDisk(t *testing.T) {
+	warmup := newTrace(workloadObjects, workloadRequestsPerHalf/2) // its two halves are the warm-up of the whole trace
+	if warmup.bytes < workloadFullDiskGiB<<30*3/2 {
+		t.Errorf("the warm-up stores %d bytes, want half as much again as %d GiB", warmup.bytes, workloadFullDiskGiB)
+	}
+}
+
 func TestParseH2loadLog(t *testing.T) {
 	got, err := parseH2loadLog("1798291000000001\t200\t1500\n1798291000000002\t-1\t7\n1798291000000003\t502\t9\n1798291000000004\t200\t250\tlater column\n")
 	if want := []float64{1.5, 0.25}; err != nil || !slices.Equal(got, want) {
