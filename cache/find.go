@@ -87,12 +87,12 @@ func (c *Cache) find(r *message.Request) lookupResult {
 	return fd
 }
 
-// openUnpurged is like open, but ignores purged objects. It also returns the purge order, which it
+// openUnpurged calls open, but ignores purged objects. It also returns the purge order, which it
 // reads before the store: a later purge might be swept from the table before it is checked.
-func (c *Cache) openUnpurged(key string) (*store.Stored, uint64) {
+func (c *Cache) openUnpurged(key string, open func(key string) *store.Stored) (*store.Stored, uint64) {
 	for attempt := 1; ; attempt++ {
 		order, swept := c.purges.Order(), c.purges.SweptOrder()
-		stored := c.open(key)
+		stored := open(key)
 		if stored == nil {
 			return nil, order
 		}
@@ -110,7 +110,7 @@ func (c *Cache) openUnpurged(key string) (*store.Stored, uint64) {
 
 // openUsable is like openUnpurged, but also deletes objects that must never be used.
 func (c *Cache) openUsable(r *message.Request, key string) (*store.Stored, uint64) {
-	stored, order := c.openUnpurged(key)
+	stored, order := c.openUnpurged(key, c.open)
 	if stored != nil && obsoleteReason(r, key, stored) != reason.None {
 		purged.Discard(stored)
 		stored.Close()

@@ -157,7 +157,7 @@ func (b *fixture) open(disk store.DiskConfig) {
 		callOnce(&b.duringDecode)
 		return Prepare(meta)
 	}
-	cfg := store.Config{Memory: store.MemoryConfig{Bytes: 64 << 20}, Prepare: prepare}
+	cfg := store.Config{Memory: store.MemoryConfig{Bytes: 64 << 20}, Prepare: prepare, Unsalted: Unsalted}
 	if disk.Path != "" {
 		cfg.Disk = []store.DiskConfig{disk}
 	}

@@ -23,6 +23,9 @@ type Config struct {
 	// called once for each Meta that enters memory, and for each object returned from disk unless its
 	// head is cached. Package node sets it; it is not part of the configuration file.
 	Prepare func(*Meta) (value any, bytes int64, err error) `yaml:"-"`
+	// Unsalted, if set, returns the hash by which admission to disk recognises a key. A key with a salt changes
+	// whenever its marker or manifest is evicted, and would never count as requested before. Package node sets it.
+	Unsalted func(h Hasher, key string) Hash `yaml:"-"`
 }
 
 // MemoryConfig bounds the memory tier.

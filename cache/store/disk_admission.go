@@ -95,14 +95,19 @@ func (b *writeRateLimiter) refill() {
 }
 
 // allows reports whether a new object may be accepted.
-func (b *writeRateLimiter) allows() bool {
+func (b *writeRateLimiter) allows() bool { return b.holdsOver(0) }
+
+// hasSpare reports whether the bucket stays over half full without n bytes. First requests get only what others leave.
+func (b *writeRateLimiter) hasSpare(n int64) bool { return b.holdsOver(b.rate.Load()/2 + n) }
+
+func (b *writeRateLimiter) holdsOver(tokens int64) bool {
 	if b.rate.Load() == 0 {
 		return true
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.refill()
-	return b.tokens > 0
+	return b.tokens > tokens
 }
 
 // take deducts n bytes from the bucket.

@@ -35,7 +35,8 @@ type bodyPiece struct {
 	fingerprint uint64
 	indexWord   slotWord // the piece's index entry
 	// discarded is set once a read has found the piece damaged or unreadable.
-	discarded atomic.Bool
+	discarded  atomic.Bool
+	hitCounted atomic.Bool // see countSliceHit
 
 	// For a slice, the values that its record must contain.
 	fillID      uint64
@@ -196,9 +197,16 @@ func (v *volume) pieceChecksums(pc *bodyPiece, length int64) ([]uint32, error) {
 	if err != nil || h.fillID != pc.fillID || h.number != pc.sliceNumber {
 		return nil, v.discardIfBad(pc, errChecksum)
 	}
-	v.index.touch(pc.fingerprint)
+	v.countSliceHit(pc)
 	pc.checksums = h.checksums
 	return pc.checksums, nil
+}
+
+// countSliceHit counts one hit for a slice, however often its body reads or sends it.
+func (v *volume) countSliceHit(pc *bodyPiece) {
+	if pc.fillID != 0 && pc.hitCounted.CompareAndSwap(false, true) {
+		v.index.touch(pc.fingerprint)
+	}
 }
 
 // sendTo sends verified bytes with sendfile.
@@ -217,6 +225,7 @@ func (b *diskBody) sendTo(out syscall.RawConn, off, n int64, wait bool) (int64, 
 	for i := first; sent < n; i++ {
 		in := off + sent - int64(i)*b.pieceBytes
 		want := min(n-sent, b.pieceLength(i)-in)
+		b.volume.countSliceHit(b.pieces[i]) // bytes that are verified already need no checksums
 		k, err := b.volume.sendPiece(out, b.pieces[i], b.pieceLength(i), in, want, wait)
 		sent += k
 		if err != nil || k < want {

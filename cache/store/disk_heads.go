@@ -36,6 +36,7 @@ type cachedHead struct {
 	indexWord    slotWord
 	decodedHead  *objectHead
 	value        any
+	unsalted     Hash          // see Config.Unsalted
 	callerState  atomic.Uint64 // see Stored.Seen
 	chargedBytes atomic.Int64  // bytes charged to the memory tier
 	hits         atomic.Uint32
@@ -165,6 +166,7 @@ func (d *Disk) openHead(head *cachedHead) (Stored, bool) {
 		return Stored{}, false
 	}
 	d.headCache.hits.Add(1)
+	d.countHit(head)
 	return Stored{meta: &head.decodedHead.meta, value: head.value, callerState: &head.callerState, tier: tierDisk, src: body}, true
 }
 

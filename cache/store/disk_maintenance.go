@@ -115,7 +115,7 @@ func (v *volume) maintenanceLoop(ctx context.Context) {
 func (v *volume) maintain(ctx context.Context) {
 	v.retryUnlinks()
 	v.fitBudgetToFreeSpace()
-	v.updateOldestIsCold()
+	v.updateOldestIsGone()
 	if v.indexOverflowed() || v.noSpace.Swap(false) && v.segmentCount() > freeSegmentsTarget {
 		v.reclaimOldest(ctx)
 	}

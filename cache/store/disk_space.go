@@ -72,11 +72,11 @@ func (v *volume) setBudget(bytes int64) {
 	signal(v.maintainNow)
 }
 
-// updateOldestIsCold checks whether nearly all records in the oldest segment have had no hit since they
-// were written. If so, Admits accepts objects on their first request.
-func (v *volume) updateOldestIsCold() {
+// updateOldestIsGone checks whether nearly all records in the oldest segment have been removed or replaced, as after
+// a purge of everything. New objects then evict nothing, so Admits accepts them on their first request.
+func (v *volume) updateOldestIsGone() {
 	refused := v.stats.firstRequestRejections.Load()
-	if refused == v.lastFirstRequestRejections && !v.oldestIsCold.Load() {
+	if refused == v.lastFirstRequestRejections && !v.oldestIsGone.Load() {
 		return // Admits has rejected no first request since the last check
 	}
 	v.lastFirstRequestRejections = refused
@@ -88,17 +88,17 @@ func (v *volume) updateOldestIsCold() {
 	if err != nil {
 		return
 	}
-	requested := 0
+	live := 0
 	for _, e := range entries {
-		if word := v.index.get(e.fingerprint); word.pos() == positionOf(seg.id, e.unit())&positionMax && word.hits() > 0 {
-			requested++
+		if v.index.get(e.fingerprint).pos() == e.slot(seg.id).pos() {
+			live++
 		}
 	}
-	v.oldestIsCold.Store(requested <= len(entries)/coldSegmentHitDivisor)
+	v.oldestIsGone.Store(live <= len(entries)/goneSegmentLiveDivisor)
 }
 
-// A segment is cold if at most 1/coldSegmentHitDivisor of its records have had a hit.
-const coldSegmentHitDivisor = 10
+// A segment is gone if at most 1/goneSegmentLiveDivisor of its records are in the index.
+const goneSegmentLiveDivisor = 10
 
 // fileID distinguishes a directory from another one at the same path.
 type fileID struct{ device, inode uint64 }

@@ -78,30 +78,6 @@ func TestDiskOnSmallFileSystem(t *testing.T) {
 	waitUntil(t, "the room that they left is taken", func() bool { return r.Stats().Directories[0].BytesMax > total/2 })
 }
 
-// If the oldest objects have had no hits, a full disk admits new objects on their first request.
-func TestDiskAdmitsFirstRequestsIfOldestIsCold(t *testing.T) {
-	r := startDisk(t, configsOf(16<<20, t.TempDir()), smallTuning(osFS{}))
-	defer r.stop(t)
-	admitted := func(n int) bool {
-		key := keyOf(r.Disk, n)
-		return r.Admits(key, testMeta(1, 10_000)) && r.put(key, uint64(n)<<32, 10_000) == nil
-	}
-	n := 0
-	for ; admitted(n) || r.volumes[0].fullness() < admitAllFullnessThreshold; n++ {
-		if n == 100_000 {
-			t.Fatal("never full")
-		}
-	}
-	waitUntil(t, "new objects are taken", func() bool { n++; return admitted(n) })
-	waitUntil(t, "all that is there was asked for, and new objects are not taken", func() bool {
-		for i := range n {
-			r.volumes[0].index.touch(fingerprintOf(keyOf(r.Disk, i).Hash))
-		}
-		n++
-		return !admitted(n)
-	})
-}
-
 // A directory that is deleted or emptied while in use is recreated. New objects in it survive a
 // restart.
 func TestDiskRecreatesDeletedDirectory(t *testing.T) {

@@ -41,16 +41,10 @@ func (s *Simulation) store(key Key, size int64) {
 	s.m.publish(o)
 }
 
-// ScaleFilters multiplies the capacity of the disk tier's admission filters by factor. A simulation can
-// then use objects that are smaller by that factor, and fit on any disk.
-func (t *Tiered) ScaleFilters(factor int64) {
-	t.disk.admissionFilter.Store(newSeenFilter(factor * t.disk.filterKeys()))
-}
-
 // Age does for a test what other traffic does to a busy node. The disk admits only second requests from now on, its
 // filters forget all keys, and memory evicts everything. Objects on disk stay. It needs a disk tier.
 func (t *Tiered) Age() {
 	t.disk.aged.Store(true)
-	t.ScaleFilters(1)
+	t.disk.admissionFilter.Store(newSeenFilter(t.disk.filterKeys()))
 	t.memory.clear()
 }
