@@ -43,3 +43,5 @@ func TestFillHelpsAShrinkWithoutWaitingForIt(t *testing.T) {
 		t.Errorf("%.1f MiB are used after the shrink, want at most 16", mib(used))
 	}
 }
+
+func mib(n int64) float64 { return float64(n) / (1 << 20) }
