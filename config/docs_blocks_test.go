@@ -98,12 +98,9 @@ dns:
 
 // blockConfigurations has an example for the blocks whose guide has none. TestReferenceExamples loads them.
 var blockConfigurations = map[string]string{
-	"store.memory":          exampleSite + "store:\n  memory: {bytes: 2GiB}\n",
-	"origins.NAME.discover": exampleSite + "    discover: {name: _http._tcp.app.internal, type: srv}\n",
-	"origins.NAME.retries": exampleSite + "    discover: {name: app.internal} # several endpoints\n" +
-		"    retries: {max: 1, statuses: [502, 503]} # once, and not after a 504\n",
-	"origins.NAME.hedging": exampleSite + "    discover: {name: app.internal} # several endpoints\n" +
-		"    hedging: {enabled: true, delay_min: 50ms}\n",
+	"store.memory": exampleSite + "store:\n  memory: {bytes: 2GiB}\n",
+	"dns.places": exampleNameServer +
+		"  places: {countries: {CH: [fra]}, continents: {OC: [fra]}, asns: {\"64500\": [fra]}}\n",
 	"dns.leave":           exampleNameServer + "  leave: {load: 75, return: 55} # shed clients earlier\n",
 	"dns.response_limits": exampleNameServer + "  response_limits: {answers: 2000, exempt: [198.51.100.0/24]}\n",
 	"dns.query_log":       exampleNameServer + "  query_log: {every: 1000}\n",

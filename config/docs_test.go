@@ -179,8 +179,7 @@ func oneLineYAML(t *testing.T, n *yaml.Node) string {
 	return strings.TrimSpace(string(out))
 }
 
-// generateReference returns one table for each block, and an example of its maps: their type does not show
-// what the names and values look like.
+// generateReference returns a table of keys for each block, and its examples.
 func generateReference(t *testing.T) []byte {
 	text, err := os.ReadFile("testdata/every-key.yaml")
 	if err != nil {
@@ -189,12 +188,12 @@ func generateReference(t *testing.T) []byte {
 	if _, err := Parse("every-key.yaml", text, environment("")); err != nil {
 		t.Error(err)
 	}
-	examples, defaults := parseYAML(t, text), parseYAML(t, defaultsOf(t))
+	everyKey, defaults := parseYAML(t, text), parseYAML(t, defaultsOf(t))
 	var blocks []string
-	rows, mapKeys := make(map[string]string), make(map[string][]string)
+	rows := make(map[string]string)
 	all := keys(reflector(t).CommentMap)
 	for _, k := range all {
-		if nodeAtPath(examples, k.path()) == nil {
+		if nodeAtPath(everyKey, k.path()) == nil {
 			t.Errorf("testdata/every-key.yaml has no %s", k.path())
 		}
 		if k.inherited {
@@ -204,10 +203,8 @@ func generateReference(t *testing.T) []byte {
 			blocks = append(blocks, k.block)
 		}
 		rows[k.block] += referenceRow(t, k, all, oneLineYAML(t, nodeAtPath(defaults, k.path())))
-		if k.table == "" && strings.HasSuffix(typeDisplayName(k.typ), " map") {
-			mapKeys[k.block] = append(mapKeys[k.block], k.name)
-		}
 	}
+	examples := readKeyExamples(t)
 	var out bytes.Buffer
 	for _, block := range blocks {
 		if block != "" {
@@ -222,9 +219,7 @@ func generateReference(t *testing.T) []byte {
 		if text := blockConfigurations[tableTitle(block)]; text != "" {
 			fmt.Fprintf(&out, "```yaml\n%s```\n\n", text)
 		}
-		if text := blockExample(t, examples, block, mapKeys[block]); text != "" {
-			fmt.Fprintf(&out, "Example: `%s`\n\n", text)
-		}
+		out.WriteString(exampleTable(t, block, all, examples))
 	}
 	return out.Bytes()
 }
@@ -270,26 +265,6 @@ func referenceRow(t *testing.T, k key, all []key, actual string) string {
 // tableTitle returns the heading of a block's table.
 func tableTitle(block string) string {
 	return strings.TrimSuffix(strings.TrimSuffix(block, "[]"), ".NAME")
-}
-
-// blockExample returns the values that examples has for the named keys of a block.
-func blockExample(t *testing.T, examples *yaml.Node, block string, names []string) string {
-	n := nodeAtPath(examples, block)
-	if n == nil {
-		return ""
-	}
-	var pairs []string
-	for pair := range slices.Chunk(n.Content, 2) {
-		flow := yaml.Node{Kind: yaml.MappingNode, Style: yaml.FlowStyle, Content: pair}
-		if slices.Contains(names, pair[0].Value) {
-			text := oneLineYAML(t, &flow)
-			pairs = append(pairs, text[1:len(text)-1])
-		}
-	}
-	if pairs == nil {
-		return ""
-	}
-	return "{" + strings.Join(pairs, ", ") + "}"
 }
 
 // defaultsOf returns the effective values of a minimal configuration.
@@ -360,6 +335,24 @@ func TestReferenceExamples(t *testing.T) {
 		_, err := Parse("edge.yaml", []byte(block[1]), env)
 		if want := strings.TrimSpace(block[2]); err == nil && want != "" || err != nil && err.Error() != want {
 			t.Errorf("%s\n%v, want %s", block[1], err, want)
+		}
+	}
+}
+
+// The files that newcomers see first are complete, and cause no warning.
+func TestFirstFilesLoad(t *testing.T) {
+	for _, page := range []string{"../README.md", "../docs/guides/edge-yaml.md"} {
+		text, err := os.ReadFile(page)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, file, _ := strings.Cut(string(text), "```yaml\n")
+		file, _, _ = strings.Cut(file, "```")
+		c, err := Parse(page, []byte(file), environment(""))
+		if err != nil {
+			t.Errorf("want a whole configuration: %v", err)
+		} else if len(c.Warnings()) > 0 {
+			t.Errorf("want no warning, got %v", c.Warnings())
 		}
 	}
 }

@@ -29,6 +29,10 @@ func TestNewcomer(t *testing.T) {
 
 	n := newNode(t)
 	origin := freeAddress(t)
+	// The README's first example uses the same addresses and data directory.
+	serveDirectory(t, n)
+	n.signal(t, syscall.SIGTERM)
+	n.wait(t)
 	// EDGE_ADMIN may point to the user's real cluster, which must not receive the demo's purge.
 	makeRun := []string{"make", "-C", clone, "run", "ORIGIN=" + origin, "HTTP=" + n.http, "HTTPS=" + n.https,
 		"ADMIN=" + n.admin, "DATA=" + n.dataDir, "EDGE_ADMIN=" + freeAddress(t)}
@@ -57,7 +61,12 @@ func TestNewcomer(t *testing.T) {
 	edge(t, "get", "--data", n.dataDir, "https://"+n.https+"/") // as a browser would
 	interruptDemo(t, demo, origin, n.http)
 
-	// The README's next example uses the same addresses and data directory.
+	serveDirectory(t, n)
+}
+
+// serveDirectory starts n without a configuration file, and requests a page.
+func serveDirectory(t *testing.T, n *node) {
+	t.Helper()
 	public := t.TempDir()
 	writeFile(t, filepath.Join(public, "index.html"), "hello\n")
 	n.args = []string{"serve", "--origin", public, "--http", n.http, "--https", n.https, "--admin", n.admin, "--data", n.dataDir}

@@ -20,6 +20,9 @@ var transcriptPages = []string{
 	"../docs/guides/cors.md", "../docs/guides/images.md",
 }
 
+// mockImageServer is a line for the host of images.md, with which the sample origin answers like an image server.
+const mockImageServer = `    rewrite: {to: "/_origin/respond?echo=Accept&header=Vary:Accept"}` + "\n"
+
 var (
 	fencedBlock = regexp.MustCompile("(?ms)^```(\\w+)\n(.*?)^```$")
 	// fileComment matches the first line of a block that the reader should save to a file.
@@ -101,6 +104,13 @@ func (sh *docShell) runPage(t *testing.T, page, dir string) {
 			t.Log(logs)
 		}
 	}()
+	addedLine := ""
+	if filepath.Base(page) == "images.md" {
+		const startOrigin = "origin >origin.log 2>&1 &"
+		sh.expect(t, startOrigin, "")
+		sh.awaitStart(t, startOrigin)
+		addedLine = mockImageServer
+	}
 	commands := 0
 	for _, block := range fencedBlock.FindAllStringSubmatch(readText(t, page), -1) {
 		text := block[2]
@@ -109,7 +119,7 @@ func (sh *docShell) runPage(t *testing.T, page, dir string) {
 			if m[1] != "" {
 				text = readText(t, file) + text
 			}
-			writeFile(t, file, text)
+			writeFile(t, file, text+addedLine)
 		}
 		if block[1] != "console" {
 			continue

@@ -28,17 +28,26 @@ import (
 // block and their replacements.
 func exampleBelow(t *testing.T, guide, heading string, replace ...string) string {
 	t.Helper()
+	return strings.NewReplacer(replace...).Replace(examplesBelow(t, guide, heading)[0])
+}
+
+// examplesBelow returns the YAML blocks of a section in a guide, which has at least one.
+func examplesBelow(t *testing.T, guide, heading string) []string {
+	t.Helper()
 	page, err := os.ReadFile("../docs/guides/" + guide)
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, section, _ := strings.Cut(string(page), "\n## "+heading+"\n")
+	_, section, _ := strings.Cut(string(page), "# "+heading+"\n")
 	section, _, _ = strings.Cut(section, "\n## ")
-	block := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindStringSubmatch(section)
-	if block == nil {
+	var blocks []string
+	for _, block := range regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllStringSubmatch(section, -1) {
+		blocks = append(blocks, block[1])
+	}
+	if blocks == nil {
 		t.Fatalf("%s: want an example below %q", guide, heading)
 	}
-	return strings.NewReplacer(replace...).Replace(block[1])
+	return blocks
 }
 
 const (

@@ -188,3 +188,50 @@ func TestGuideSetsTheCacheSize(t *testing.T) {
 	example := exampleBelow(t, "production.md", "Cache size and location", "/var/lib/edge", "DIR")
 	startRuleSite(t, webOrigin+wwwHost+example).expect("www.example.com", "GET / > 200", "GET / > 200"+wantCacheHit)
 }
+
+func TestGuideCaches404ForAMinute(t *testing.T) {
+	const want = " > 404 | Cache-Control: max-age=60 | Cache-Status: *ttl=??; stored"
+	startRecipe(t, "caching.md", "Cache 404").expect("www.example.com",
+		"GET /week | X-Say: :status: 404; Cache-Control: max-age=604800"+want,
+		"GET /none | X-Say: :status: 404; Cache-Control: "+want,
+		"GET /private | X-Say: :status: 404; Cache-Control: private > 404 | Cache-Control: *private*",
+		"GET /private > 200")
+}
+
+func TestGuideHasOneEffectInEachHeaderRule(t *testing.T) {
+	const request = " | Cookie: session=ann | X-Say: Server: Apache > 200"
+	wants := [][]string{
+		{"GET /a" + request + " | !Server | saw cookie: session=ann | unseen x-edge"},
+		{"GET /a" + request + " | Server: Apache | saw cookie: session=ann | saw x-edge: fra"},
+		{"GET /a" + request + " | saw cookie: session=ann", "GET /assets/a" + request + " | unseen cookie"},
+	}
+	examples := examplesBelow(t, "routes.md", "Header rules")
+	if len(examples) != len(wants) {
+		t.Fatalf("the section has %d examples, want %d", len(examples), len(wants))
+	}
+	for i, example := range examples {
+		startRuleSite(t, webOrigin+example).expect("www.example.com", wants[i]...)
+	}
+}
+
+func TestGuideMergesAnExample(t *testing.T) {
+	examples := examplesBelow(t, "edge-yaml.md", "Add an example to your file")
+	startRuleSite(t, webOrigin+examples[1]).expect("example.com",
+		"GET /a > 200 | X-Frame-Options: DENY",
+		"GET /embed/a > 200 | X-Frame-Options: SAMEORIGIN",
+		"GET /a?preview > 200 | X-Frame-Options: SAMEORIGIN",
+		"GET /admin/a > 403",
+		"GET /admin/a | X-Forwarded-For: 192.0.2.7 > 200")
+
+	// This is the mistake of which the guide warns.
+	startRuleSite(t, webOrigin+examples[0]+`  - {names: ["*"], origin: web}`).expect("www.example.com",
+		"GET /admin/a > 403",
+		"GET /admin/a | Host: example.com > 200")
+}
+
+func TestGuideTellsTheImageServerOneFormat(t *testing.T) {
+	example := exampleBelow(t, "images.md", "Images", `"http://127.0.0.1:9000"`, "WEB", "server:", "#")
+	startRuleSite(t, example).expect("www.example.com",
+		"GET /a.jpg | Accept: image/webp,image/avif,*/* > 200 | saw accept: image/avif",
+		"GET /b.jpg | Accept: */* > 200 | unseen accept:")
+}

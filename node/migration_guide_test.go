@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"net/http"
@@ -21,7 +22,8 @@ import (
 //	saw LINE       the body, in which the origin echoes its request, has this line
 //	unseen TEXT    no line of the body starts with this text
 //
-// The request header X-Say lists the headers for the origin to send; ":status" sets the status.
+// The request header X-Say lists the headers for the origin to send; ":status" sets the status, and ":abort"
+// names an origin that closes the connection instead.
 var migrationCases = map[string][]string{
 	"`location /api/ { proxy_pass http://api; }`":   {"GET /api/a > 200 | X-Origin: api", "GET /a > 200 | X-Origin: web"},
 	"`location /app/ { proxy_pass http://web/; }`":  {"GET /app/a > 200 | saw GET /a"},
@@ -142,6 +144,8 @@ func startScriptedOrigin(t testing.TB, name string) string {
 			switch value = strings.TrimSpace(value); {
 			case field == "status":
 				_, _ = fmt.Sscan(value, &status)
+			case field == "abort" && value == name:
+				panic(http.ErrAbortHandler)
 			case value == "":
 				h.Del(field)
 			default:
@@ -214,7 +218,6 @@ func checkExchange(t testing.TB, address, host, line string) (problem string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	req.Host = host
 	req.Header.Set("User-Agent", "test")
 	for _, field := range parts[1:] {
 		name, value, _ := strings.Cut(field, ": ")
@@ -226,6 +229,7 @@ func checkExchange(t testing.TB, address, host, line string) (problem string) {
 		}
 		req.Header.Set(name, value)
 	}
+	req.Host = cmp.Or(req.Header.Get("Host"), host)
 	resp, err := (&http.Transport{DisableKeepAlives: true, DisableCompression: true}).RoundTrip(req)
 	if err != nil {
 		t.Fatal(line, err)

@@ -58,14 +58,24 @@ func (s *ruleSite) writeFiles(files ...string) {
 // migrationCases.
 func (s *ruleSite) expect(host string, lines ...string) {
 	s.t.Helper()
+	for _, mismatch := range s.mismatches(host, lines) {
+		s.t.Errorf("%s: %s", host, mismatch)
+	}
+}
+
+// mismatches sends the requests of the lines, and describes each response that differs from its line.
+func (s *ruleSite) mismatches(host string, lines []string) []string {
+	s.t.Helper()
+	var mismatches []string
 	listeners, _ := s.server.Addresses()
 	for _, line := range lines {
 		if problem := checkExchange(s.t, listeners[0], host, line); problem != "" {
-			s.t.Errorf("%s: %s\n  %s", host, line, problem)
+			mismatches = append(mismatches, line+"\n  "+problem)
 		}
 		// A client can have the whole body just before the response is stored.
 		for deadline := time.Now().Add(time.Minute); s.cache.Stats().Fills.Load() > 0 && time.Now().Before(deadline); {
 			<-time.After(time.Millisecond)
 		}
 	}
+	return mismatches
 }

@@ -46,6 +46,14 @@ var sharingExamples = map[string]struct{ reason, warning string }{
 	"docs/guides/not-cached.md: replaces a 4xx that is not cacheable; if that is the same for all, " +
 		"give it a TTL with cache.freshness": {
 		"only a refusal that is the same for everybody", "If the origin refuses every visitor alike"},
+	"docs/reference/configuration.md: status": {
+		"only permanent redirects", "everybody gets that redirect"},
+	"docs/reference/configuration.md: types": {
+		"only style sheets and fonts", "do not list a type that can be personal"},
+	"docs/reference/configuration.md: lifetime": {
+		"a route for static files", "keep personal pages out of this folder"},
+	"docs/reference/configuration.md: force": {
+		"a route for static files", "keep personal pages out of this folder"},
 	"docs/tutorials/1-cache.md: Set a TTL": {
 		"one path of the sample origin", "Everybody then gets the same copy"},
 }

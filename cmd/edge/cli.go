@@ -82,6 +82,8 @@ Try it:
   edge get --repeat 2 http://127.0.0.1:8080/
   edge status
 
+The manual begins at docs/README.md, in the source or in /usr/share/doc/edge.
+
 Exit codes: 0 success, 1 failure, 2 usage error, 3 invalid configuration.`
 
 // run parses the arguments, runs the selected command and returns the exit code.
