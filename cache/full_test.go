@@ -78,7 +78,8 @@ var fullNodeStories = map[string]func(*twin){
 		w.get()
 	},
 	"cookies": func(w *twin) {
-		w.setOrigin(w.slowResponse(w.body, "Content-Type", "image/png", "Last-Modified", "Fri, 01 Jan 1999 00:00:00 GMT"))
+		const modified = "Fri, 01 Jan 1999 00:00:00 GMT"
+		w.setOrigin(w.slowResponse(w.body, "Content-Type", "image/png", "Last-Modified", modified))
 		for range 4 {
 			w.get(message.Field{"cookie", "a=1"})
 			w.age()
@@ -108,7 +109,7 @@ func TestFullNodeBehavesLikeAnEmptyOne(t *testing.T) {
 					empty := (&twin{body: body, chunked: chunked}).play(t, story)
 					full := (&twin{body: body, chunked: chunked, full: true}).play(t, story)
 					if !slices.Equal(full, empty) {
-						t.Errorf("the full node gave\n%s\nwant\n%s", strings.Join(full, "\n"), strings.Join(empty, "\n"))
+						t.Errorf("got\n%s\nwant\n%s", strings.Join(full, "\n"), strings.Join(empty, "\n"))
 					}
 				})
 			}
@@ -136,6 +137,7 @@ func (w *twin) play(t *testing.T, story func(*twin)) []string {
 // age lets background fetches and copies end, and then ages the full node.
 func (w *twin) age() {
 	time.Sleep(5 * headerDelay)
+	synctest.Wait()
 	if w.full {
 		w.cache.store.(*store.Tiered).Age()
 	}

@@ -77,9 +77,11 @@ func TestLargeBodyIsStoredOnItsSecondRequest(t *testing.T) {
 
 func TestBodyAboveTheWriteRateIsNoFirstRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newFixtureWithDisk(t, route.Host{}, store.DiskConfig{Path: t.TempDir(), Bytes: 64 << 20, WriteRate: 1 << 10})
+		disk := store.DiskConfig{Path: t.TempDir(), Bytes: 64 << 20, WriteRate: 1 << 10}
+		b := newFixtureWithDisk(t, route.Host{}, disk)
 		b.setOrigin((&rangeOrigin{size: largeFileBytes}).respond)
 		b.do(t.Context(), b.request("GET", "/other"))
+		time.Sleep(time.Second) // until it is written, and has used up the rate
 		b.cache.store.(*store.Tiered).Age()
 		b.wantLargeFile("detail=store-full")
 		b.wantLargeFile("detail=hit-for-miss")
@@ -160,6 +162,7 @@ func TestPausedClientStallsNoOtherDownload(t *testing.T) {
 			in.CloseWithError(err)
 		})
 		time.Sleep(time.Second)
+		synctest.Wait()
 		if other.body.Len() != size {
 			t.Errorf("the other client has %d bytes, want %d", other.body.Len(), size)
 		}
@@ -180,7 +183,7 @@ func TestPausedFirstDownloadHoldsLittle(t *testing.T) {
 			w := b.startGet(&clients, pauseAfter(store.BodyMax+buffers.Size, resume), "/a")
 			fills, ahead := b.cache.stats.Fills.Load(), o.bytesServed-int64(w.body.Len())
 			if fills != 0 || ahead > 3*buffers.Size {
-				t.Errorf("chunked=%v: %d fills and %d bytes read ahead, want none and a few reads", isChunked, fills, ahead)
+				t.Errorf("chunked=%v: %d fills, %d bytes ahead; want none, a few reads", isChunked, fills, ahead)
 			}
 			close(resume)
 			clients.Wait()
