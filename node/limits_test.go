@@ -13,6 +13,7 @@ import (
 	"edgecdn/admin/view"
 	"edgecdn/cache/store"
 	"edgecdn/config"
+	"edgecdn/server/gate"
 )
 
 // hasKey reports whether a configuration type has the key with this path.
@@ -90,6 +91,19 @@ func TestLimitIsShownWhileItIsReached(t *testing.T) {
 		}
 		if got != step.want {
 			t.Errorf("second %d: %q, want %q", step.second, got, step.want)
+		}
+	}
+}
+
+func TestReserveIsShownBeforeAnybodyIsRefused(t *testing.T) {
+	var stats gate.Stats
+	stats.ReserveAdmitted.Add(3)
+	var w limitMonitor
+	start := time.Now()
+	for _, after := range []time.Duration{0, limitFadeDelay} {
+		all := w.problems(func(emit emitter) { emit.tagged(&stats) }, start.Add(after))
+		if len(all) != 1 || all[0].What != "requests run in the reserve: memory is low" || all[0].Fading != (after > 0) {
+			t.Errorf("after %v: got %+v, want one warning of the reserve, which fades", after, all)
 		}
 	}
 }
