@@ -67,7 +67,7 @@ func (c *writeCounter) Write(p []byte) (int, error) { c.writes++; return c.Conn.
 func (c *writeCounter) NetConn() net.Conn           { return c.Conn }
 
 func TestSmallTLSResponsesTakeOneWriteEach(t *testing.T) {
-	body := strings.Repeat("x", 5000) // spans several of the small initial TLS records
+	body := strings.Repeat("x", 16_000) // spans several of the small initial TLS records, and nearly fills h1's buffer
 	handler := func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, body) }
 	g := wiretest.Gate(t, wiretest.Hooks(t, nil, nil, handler), gate.Limits{}, io.Discard)
 	engine := h1.New(&gate.Listener{Gate: g, Scheme: "https"}, new(h1.Stats))
