@@ -7,6 +7,7 @@ package h2
 import (
 	"errors"
 	"io"
+	"math"
 	"os"
 	"time"
 
@@ -41,7 +42,9 @@ func (c *conn) checkDelivery(last *delivery, queued bool, streams int) bool {
 		return false
 	}
 	limits := c.listener.Limits()
-	perStream := int64(last.ackedBytes-before.ackedBytes) / int64(max(streams, 1))
+	// The first check has no baseline, and the counter of Multipath TCP starts anywhere.
+	acked := int64(min(last.ackedBytes-before.ackedBytes, math.MaxInt64))
+	perStream := acked / int64(max(streams, 1))
 	return !gate.BelowMinRate(perStream, limits.StallTimeout, limits)
 }
 

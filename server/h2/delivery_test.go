@@ -3,6 +3,7 @@ package h2
 import (
 	"fmt"
 	"io"
+	"math"
 	"net"
 	"net/http"
 	"strings"
@@ -138,5 +139,21 @@ func TestStalledClientDoesNotKeepWhatTheKernelHolds(t *testing.T) {
 		}})
 		e.dialWithSmallBuffer(t, http2.Setting{ID: http2.SettingInitialWindowSize, Val: window}).get(1, "/")
 		eventually(t, "the connection times out", func() bool { return e.stats.Idle.Load() == 1 })
+	}
+}
+
+// Multipath TCP counts acknowledged bytes from a random 64-bit number.
+func TestFirstDeliveryCheckAcceptsAnyCounter(t *testing.T) {
+	c := &conn{listener: &gate.Listener{Gate: start(t, setup{}).gate}}
+	c.writeMeter.Init(c.listener, nil, func() {})
+	defer c.writeMeter.Close()
+	c.writeMeter.Begin()
+	c.writeMeter.End(math.MinInt64) // without a socket, this sets the counter's highest bit
+	var progress delivery
+	if !c.checkDelivery(&progress, true, 1) {
+		t.Error("the client is too slow at the first check, want a baseline")
+	}
+	if c.checkDelivery(&progress, true, 1) {
+		t.Error("the client passes the second check without progress, want it too slow")
 	}
 }
