@@ -1,5 +1,6 @@
 # A container registry, for pulls and pushes. See docs/guides/downloads.md.
 # A registry that asks for a password or a token works too, but nothing of it is cached.
+# If it grants access by address or by a header of its own, bypass the cache.
 server:
   http: [":80"] # https: docs/guides/tls.md
 origins:
