@@ -11,7 +11,7 @@ hosts[].names:
   write: {names: [example.com, "*.example.com"]}
   shows: ["GET / | Host: example.com > 200", "GET / | Host: a.b.example.com > 200"]
 hosts[].previews:
-  to: Give each branch a published site of its own
+  to: Give each branch a published site, in a separate host for previews
   write: {names: ["*.preview.example.com"], origin: published, previews: true}
 hosts[].client_ca:
   to: Admit only clients with a certificate from your CA (mTLS)
@@ -39,6 +39,7 @@ hosts[].purge:
 hosts[].idempotency_key:
   to: Retry a POST that has an Idempotency-Key, like a GET
   write: {idempotency_key: true}
+  warning: The origin must recognise a repeated key, or it may take an order twice.
 hosts[].body_bytes:
   to: Accept uploads of up to 2 GiB, like `client_max_body_size`
   write: {body_bytes: 2GiB}
@@ -190,6 +191,7 @@ hosts[].cache.max_bytes:
 hosts[].cache.request_directives:
   to: Let a hard refresh reach the origin
   write: {cache: {request_directives: true}}
+  warning: Any client can then force a request to the origin.
   shows: ["GET / > 200", "GET / | Cache-Control: no-cache > 200 | Cache-Status: *fwd=*"]
 hosts[].cache.strip_set_cookie:
   to: Cache files although the origin sets a cookie with each
@@ -315,6 +317,7 @@ hosts[].cache.compress.dictionary:
   write:
     origin: published
     routes: [{path: /assets/*, cache: {compress: {dictionary: true}, freshness: [{cache_control: max-age=31536000}]}}]
+  warning: Browsers then keep these files for a year, so each version needs a new name.
 
 hosts[].rewrite.strip_prefix:
   to: Send `/shop/cart` to the origin as `/cart`
@@ -372,6 +375,7 @@ hosts[].fallback.statuses:
 hosts[].fallback.rewrite:
   to: Get one fixed page from the backup origin, whatever the URL
   write: {fallback: {origin: files, rewrite: {to: /sorry.html}}}
+  warning: "It is sent with status 200, unless you add `status: 503`."
   shows: ["GET /a | X-Say: :status: 503 > 200 | saw www/sorry.html"]
 hosts[].fallback.page:
   to: Show your own page when the origin does not respond
@@ -404,7 +408,7 @@ hosts[].redirects[].status:
   shows: ["GET /sale > 302 | Location: /summer"]
 
 hosts[].redirects[].when.path:
-  to: Refuse scanners' requests for PHP files
+  to: Refuse all requests for PHP files, on a site that has none
   write: {rules: [{when: {path: ["*.php"]}, respond: {status: 404}}]}
   shows: ["GET /a/wp-login.php > 404", "GET /a > 200"]
 hosts[].redirects[].when.methods:
@@ -426,6 +430,7 @@ hosts[].redirects[].when.headers:
 hosts[].redirects[].when.cookies:
   to: Send testers with a cookie to the new version (a canary)
   write: {rules: [{when: {cookies: [beta=1]}, origin: other}]}
+  warning: Anybody can set that cookie.
   shows: ["GET / | Cookie: beta=1 > 200 | X-Origin: other", "GET / > 200 | X-Origin: web"]
 hosts[].redirects[].when.clients:
   to: Let your office bypass the cache
@@ -537,12 +542,15 @@ origins.NAME.slow_start:
 origins.NAME.concurrency:
   to: Let each node send a small origin at most 20 requests at once
   write: {concurrency: 20}
+  warning: &held Open WebSockets, event streams and gRPC calls count too, and can block the site, unless you also set `lasting`.
 origins.NAME.queue:
   to: Refuse requests for a full origin instead of letting them wait
   write: {concurrency: 20, queue: 0}
+  warning: *held
 origins.NAME.queue_timeout:
   to: Let requests for a full origin wait for up to 30 seconds
   write: {concurrency: 20, queue_timeout: 30s}
+  warning: *held
 origins.NAME.tickets:
   to: Serve visitors before crawlers when the origin is full
   write: {concurrency: 20, tickets: true}
@@ -555,6 +563,7 @@ origins.NAME.shield:
 origins.NAME.connections:
   to: Let each node open at most 64 connections to an endpoint
   write: {connections: 64}
+  warning: *held
 origins.NAME.lasting:
   to: Let each node open at most 500 WebSockets, event streams and gRPC calls
   write: {lasting: 500}
@@ -567,6 +576,7 @@ origins.NAME.tls_timeout:
 origins.NAME.timeout:
   to: Abort any response that takes over two minutes in all
   write: {timeout: 2m}
+  warning: That includes long downloads and event streams.
 origins.NAME.header_timeout:
   to: Wait five minutes for a slow page, instead of sending 504
   write: {header_timeout: 5m}
@@ -644,7 +654,7 @@ origins.NAME.health.send:
   to: Check that Redis on the same server answers
   write: {health: {type: tcp, port: 6379, send: "PING\r\n", expect: +PONG}}
 origins.NAME.health.expect:
-  to: Require the word `up` from an agent on another port
+  to: Require `up` anywhere in the reply of an agent on another port
   write: {health: {type: tcp, port: 9999, expect: up}}
 origins.NAME.health.interval:
   to: Check only twice a minute
@@ -704,11 +714,12 @@ origins.NAME.retries.max:
 origins.NAME.retries.statuses:
   to: Try another endpoint after a 500 too
   write: {retries: {statuses: [500, 502, 503, 504]}}
+  warning: A client that can cause a 500 can then get an endpoint ejected, and move the site to its standby.
 origins.NAME.retries.backoff:
   to: Retry without a pause
   write: {retries: {backoff: 0s}}
 origins.NAME.retries.backoff_max:
-  to: Pause for at most 100 ms between many retries
+  to: Retry up to five times, with pauses of at most 100 ms
   write: {retries: {max: 5, backoff_max: 100ms}}
 origins.NAME.retries.retry_after_max:
   to: Wait and retry if the origin's Retry-After is at most 5 seconds
@@ -761,20 +772,23 @@ server.alt_svc_port:
 server.proxy_protocol.trust:
   to: Get the client's real IP address from a TCP load balancer
   write: {proxy_protocol: {trust: [10.0.0.0/24]}}
+  warning: &trusted Every machine in that network can claim any address, and so pass `access.allow`.
 
 server.forwarded.trust:
   to: Get the client's real IP address from a proxy's X-Forwarded-For
   write: {forwarded: {trust: [10.0.0.0/24]}}
+  warning: *trusted
 server.forwarded.field:
   to: Get the client's real IP address from a proxy's X-Real-IP
   write: {forwarded: {trust: [10.0.0.0/24], field: X-Real-IP}}
+  warning: The proxy must overwrite that header, or any client can claim any address.
 
 server.tls.unknown:
   to: Refuse HTTPS for names without a certificate, so that scanners learn no name
-  write: {tls: {acme: {hosts: true}, unknown: refuse}}
+  write: {tls: {unknown: refuse}}
 server.tls.share:
   to: Keep this node out of the cluster's exchange of ACME keys
-  write: {tls: {acme: {hosts: true}, share: false}}
+  write: {tls: {share: false}}
 
 server.tls.certificates[].cert:
   to: Use a certificate that you already have
@@ -849,6 +863,7 @@ server.limits.streams:
 server.limits.handlers:
   to: Work on at most 1,000 misses and uncached requests at once
   write: {limits: {handlers: 1000}}
+  warning: *held
 server.limits.lasting:
   to: Allow at most 5,000 open WebSockets, event streams and gRPC calls
   write: {limits: {lasting: 5000}}
@@ -859,10 +874,10 @@ server.limits.connections:
   to: Accept at most 1,000 connections
   write: {limits: {connections: 1000}}
 server.limits.connections_per_address:
-  to: Let a load test open 5,000 connections from one machine
+  to: Let each address open 5,000 connections, as a load test needs
   write: {limits: {connections_per_address: 5000}}
 server.limits.connections_per_prefix:
-  to: Allow more connections from one network, such as a campus
+  to: Let each network open 20,000 connections, as a campus needs
   write: {limits: {connections_per_prefix: 20000}}
 server.limits.prefix_ipv4:
   to: Count each IPv4 /16 as one network
@@ -877,10 +892,10 @@ server.limits.handshake_rate:
   to: Begin at most 500 TLS handshakes a second, on a slow CPU
   write: {limits: {handshake_rate: 500}}
 server.limits.handshake_rate_per_prefix:
-  to: Let a load test make 2,000 TLS handshakes a second
+  to: Let each network make 2,000 TLS handshakes a second, as a load test needs
   write: {limits: {handshake_rate_per_prefix: 2000}}
 server.limits.bandwidth:
-  to: Tell edge the uplink's rate, so that it notices when that is full
+  to: Turn some new visitors away while an uplink of 1 Gbit/s is full
   write: {limits: {bandwidth: 1Gbit}}
 server.limits.drain_delay:
   to: Keep serving for 25 seconds after a stop, until DNS has moved the clients
