@@ -18,6 +18,7 @@ func (p *Received) skipsLoginCheck(rt *route.Route) bool {
 	}
 	own := p.ownDirectives(rt)
 	ttl, explicit := p.lifetime(rt)
+	_, guessable := p.heuristicBasis()
 	switch {
 	case own.private, own.forbidsStoring(p.Code), p.ignoredVaryByLogin:
 		return true
@@ -25,9 +26,8 @@ func (p *Received) skipsLoginCheck(rt *route.Route) bool {
 		return false // each use is revalidated
 	case p.isPublic(rt):
 		return false
-	case !explicit:
-		_, guessable := p.heuristicBasis() // even a guess of zero grows, at the next 304 or slice
-		return guessable
+	case !explicit && guessable:
+		return true // even a guess of zero grows, at the next 304 or slice
 	case own.noCache:
 		return ttl > 0 || max(p.staleWindows(rt, ttl)) > 0
 	}

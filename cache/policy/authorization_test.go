@@ -68,6 +68,9 @@ func TestRulesDoNotExtendTheSharingOfLogins(t *testing.T) {
 		{"forced zero", "cc: public, no-cache, stale-if-error=60", "authorization"},
 		{"ignore", "cc: public, no-cache|last-modified: @-100", "authorization"},
 		{"ignore", "cc: public, no-cache, max-age=0, stale-while-revalidate=60", "authorization"},
+		{"ignore", "cc: public, no-cache, stale-while-revalidate=60", "authorization"},
+		{"ignore", "cc: public, no-cache, stale-if-error=60", "authorization"},
+		{"ignore", "cc: public, no-cache", ""},
 		{"ignore", "cc: private, s-maxage=60", "authorization"},
 		{"ignore", "cc: private, must-revalidate", "authorization"},
 		{"ignore", "cc: public, max-age=60|vary: Authorization", "authorization"},
@@ -106,14 +109,16 @@ func TestNoRuleGivesAGuestMoreThanTheOriginAllows(t *testing.T) {
 		text := "cc: " + strings.Join(said, ", ")
 		own := stored(text) // without rules, and without a date to guess from
 		for name, rt := range routes {
-			p := received(rt, 200, text+"|last-modified: @-100000")
-			if ok, _ := policy.Storable(request(rt, "authorization: a"), p, 1); !ok {
-				continue
-			}
-			shared := p.Response(rt)
-			for _, age := range []float64{0, 45, 61, 100} {
-				if servesUnasked(shared, age) && (forbidden || !servesUnasked(own, age)) {
-					t.Errorf("route %q: a guest gets %q at age %v, want a request to the origin", name, text, age)
+			for _, response := range []string{text + "|last-modified: @-100000", text + `|etag: "1"`} {
+				p := received(rt, 200, response)
+				if ok, _ := policy.Storable(request(rt, "authorization: a"), p, 1); !ok {
+					continue
+				}
+				shared := p.Response(rt)
+				for _, age := range []float64{0, 45, 61, 100} {
+					if servesUnasked(shared, age) && (forbidden || !servesUnasked(own, age)) {
+						t.Errorf("route %q: a guest gets %q at age %v, want a fetch", name, response, age)
+					}
 				}
 			}
 		}
