@@ -219,6 +219,7 @@ func TestConnectionsAreAdmittedBeyondTheReserve(t *testing.T) {
 		{-32 * mib, 32 * mib, 16 * mib / assumedConnectionBytes},
 		{-8 * mib, 4 * mib, 8 * mib / assumedConnectionBytes},
 		{-49 * mib, 32 * mib, minAdmittedCount},
+		{-100 * mib, 100 * mib, 16 * mib / assumedConnectionBytes},
 	} {
 		f := newShareFixture(t, true)
 		f.SetMemoryHeadroom(tt.headroom, tt.reserve)
