@@ -203,6 +203,28 @@ func TestFirstDownloadEndsWithItsClient(t *testing.T) {
 	})
 }
 
+// The client leaves before the header, and the origin pauses after it.
+func TestFirstDownloadWithoutAClientEndsAtItsHeader(t *testing.T) {
+	withFullNode(t, func(t *testing.T, b *fixture, _ *rangeOrigin) {
+		ctx, leave := context.WithCancel(t.Context())
+		b.setOrigin(func(r *http.Request) (*http.Response, error) {
+			leave()
+			time.Sleep(time.Second)
+			silent := readerFunc(func([]byte) (int, error) {
+				<-r.Context().Done()
+				return 0, r.Context().Err()
+			})
+			return originResponse(200, silent, largeFileBytes, "Cache-Control", "max-age=60")(r)
+		})
+		b.do(ctx, b.request("GET", "/a"))
+		time.Sleep(2 * time.Second)
+		open, truncated := b.origin.bodies.openCount.Load(), b.cache.stats.Truncated.Load()
+		if open != 0 || truncated != 0 {
+			t.Errorf("%d open responses and %d truncated ones, want none", open, truncated)
+		}
+	})
+}
+
 // The origin has one slot. A request that its own fill cannot serve must not wait for that fill.
 func TestPassedRequestLeavesItsFill(t *testing.T) {
 	for _, tt := range []struct {
