@@ -45,6 +45,7 @@ func TestCombinations(t *testing.T) {
 		runCombination(t, program, seed+1, coverage, time.Microsecond, seed == 0 || seed == 3)
 	}
 	runDiskHits(t, program)
+	runFullDisk(t, program)
 	runSpareHandlers(t, program)
 	runFullUplink(t, program)
 	if !t.Failed() {
