@@ -232,3 +232,34 @@ func TestConnectionsAreAdmittedBeyondTheReserve(t *testing.T) {
 		}
 	}
 }
+
+// Otherwise idle connections would make memory low, and use up the reserve before any of them closed.
+func TestReserveDoesNotDelayCrowding(t *testing.T) {
+	const (
+		mib  = 1 << 20
+		open = 4800 // a third of them count as 100 MiB, and a fifteenth as 20 MiB
+	)
+	f := newShareFixture(t, true)
+	f.SetLimits(Limits{Connections: 10 * open})
+	for range open {
+		f.Connections.Admit()
+	}
+	for _, tt := range []struct {
+		headroom            int64
+		crowded, nearlyFull bool
+	}{
+		{85 * mib, false, false},
+		{83 * mib, true, false},
+		{3 * mib, true, true},
+		{-40 * mib, true, true},
+		{-49 * mib, false, false}, // a client that lost its connection could not open another
+	} {
+		f.SetMemoryHeadroom(tt.headroom, 32*mib)
+		crowded := f.Connections.IdleTimeout(true).Shortened
+		nearlyFull := f.Connections.NearlyFull()
+		if crowded != tt.crowded || nearlyFull != tt.nearlyFull {
+			t.Errorf("with a headroom of %d MiB: crowded is %v and nearly full is %v, want %v and %v",
+				tt.headroom/mib, crowded, nearlyFull, tt.crowded, tt.nearlyFull)
+		}
+	}
+}
