@@ -29,7 +29,9 @@ const (
 		"In `deploys`, sites keep renaming their files. " +
 		"The cache holds 5 % of all bytes that the traffic reaches, " +
 		"and 20 % in `deploys`, which is edge's worst case. " +
-		"nginx is made to keep to its size, which it otherwise checks only every 10 s."
+		"nginx is made to keep to its size, which it otherwise checks only every 10 s. " +
+		"After every 4 MiB, the clients wait until edge has finished its writes, " +
+		"because the replay is far faster than real traffic."
 )
 
 var offloadColumns = []string{

@@ -104,6 +104,9 @@ func (c *fullCache) replay(ctx context.Context, items []item, requests []itemReq
 					return err
 				}
 				it := items[requests[i].item]
+				if err := c.awaitWrites(it.bytes); err != nil {
+					return err
+				}
 				busy := &busyFiles[it.file%len(busyFiles)]
 				busy.Lock()
 				err := c.get(ctx, it, requests[i].afterPurge, buf)

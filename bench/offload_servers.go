@@ -13,6 +13,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -35,6 +36,11 @@ type fullCache struct {
 	check func(largestUse int64) error
 	// pauseAbove, if set, is the disk use in bytes above which the clients wait.
 	pauseAbove int64
+	// pendingWrites, if set, returns how many objects wait to be written to disk.
+	pendingWrites func() (int64, error)
+
+	mu             sync.Mutex
+	bytesSinceWait int64 // see awaitWrites
 }
 
 type fullCacheStarter struct {
@@ -96,6 +102,31 @@ func (c *fullCache) awaitSpace(ctx context.Context) error {
 	return nil
 }
 
+// bytesPerWait is how much the clients request before they let the cache finish its writes.
+const bytesPerWait = 4 << 20
+
+// awaitWrites counts a request for so many bytes. After each bytesPerWait, it makes all clients wait until no write is
+// pending. Otherwise a replay of large files would push them out of memory before they are on disk.
+func (c *fullCache) awaitWrites(bytes int64) error {
+	if c.pendingWrites == nil {
+		return nil
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.bytesSinceWait += bytes
+	if c.bytesSinceWait < bytesPerWait {
+		return nil
+	}
+	c.bytesSinceWait = 0
+	for began := time.Now(); time.Since(began) < time.Minute; <-time.After(2 * time.Millisecond) {
+		pending, err := c.pendingWrites()
+		if err != nil || pending == 0 {
+			return err
+		}
+	}
+	return errors.New("the cache's writes are still pending after a minute")
+}
+
 func (s *suite) startFullEdge(ctx context.Context, size cacheSize) (*fullCache, error) {
 	config := fmt.Sprintf("    purge_from: [127.0.0.1]\n"+
 		"store: {memory: {bytes: %dMiB}, disk: [{path: {dir}/cache, bytes: %dMiB}]}\n", size.memoryMiB, size.diskMiB)
@@ -104,10 +135,12 @@ func (s *suite) startFullEdge(ctx context.Context, size cacheSize) (*fullCache, 
 		return nil, err
 	}
 	c := &fullCache{server: edge, dir: s.dir, purge: sendPurge}
-	c.written = func(int64) (int64, error) { return sumOfMetrics(ctx, edge, "disk_written_bytes") }
+	c.written = func(int64) (int64, error) { return sumOfMetrics(ctx, edge, "disk_written_bytes_total") }
+	c.pendingWrites = func() (int64, error) { return sumOfMetrics(ctx, edge, "copies_pending") }
 	c.check = func(int64) error {
-		stored, storedErr := sumOfMetrics(ctx, edge, "disk_stored")
-		dropped, err := sumOfMetrics(ctx, edge, "copies_dropped", "disk_dropped", "memory_full", "disk_buffers_full")
+		stored, storedErr := sumOfMetrics(ctx, edge, "disk_stored_total")
+		dropped, err := sumOfMetrics(ctx, edge,
+			"copies_dropped_total", "disk_dropped_total", "memory_full_total", "disk_buffers_full_total")
 		if 100*dropped > stored {
 			err = errors.Join(err, fmt.Errorf("the replay has outrun edge: it dropped %d writes of %d", dropped, stored))
 		}
@@ -116,7 +149,7 @@ func (s *suite) startFullEdge(ctx context.Context, size cacheSize) (*fullCache, 
 	return c, nil
 }
 
-// sumOfMetrics adds up all series of the counters edge_store_NAME_total.
+// sumOfMetrics adds up all series of the metrics edge_store_NAME.
 func sumOfMetrics(ctx context.Context, edge *server, names ...string) (int64, error) {
 	metrics, err := edge.callAdmin(ctx, http.MethodGet, "/metrics", "")
 	if err != nil {
@@ -124,10 +157,10 @@ func sumOfMetrics(ctx context.Context, edge *server, names ...string) (int64, er
 	}
 	sum := 0.0
 	for _, name := range names {
-		pattern := regexp.MustCompile(`(?m)^edge_store_` + name + `_total(?:\{.*\})? (\S+)$`)
+		pattern := regexp.MustCompile(`\nedge_store_` + name + `(?:\{.*\})? (\S+)`)
 		series := pattern.FindAllStringSubmatch(metrics, -1)
 		if series == nil {
-			return 0, fmt.Errorf("edge has no metric edge_store_%s_total", name)
+			return 0, fmt.Errorf("edge has no metric edge_store_%s", name)
 		}
 		for _, match := range series {
 			value, err := strconv.ParseFloat(match[1], 64)
