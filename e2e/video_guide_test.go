@@ -13,7 +13,8 @@ import (
 
 func TestVideoGuide(t *testing.T) {
 	t.Parallel()
-	_, example, _ := strings.Cut(readText(t, "../deploy/examples/video.yaml"), "\n")
+	openingComment := regexp.MustCompile(`^(#.*\n)+`) // the guide says that in its text
+	example := openingComment.ReplaceAllString(readText(t, "../deploy/examples/video.yaml"), "")
 	if !strings.Contains(readText(t, "../docs/guides/video.md"), "```yaml\n"+example+"```") {
 		t.Error("the guide's configuration differs from deploy/examples/video.yaml")
 	}
