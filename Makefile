@@ -94,8 +94,7 @@ quick: check-basic ## gofmt, vet, the short unit tests and one seed of the combi
 # -j2 pairs a step that mostly waits with one that computes.
 test: ## set up; gofmt, vet, the short unit and end-to-end tests, and ten seeds of the simulation
 	@$(MAKE) -j2 timed-setup timed-compile
-	@$(MAKE) timed-unit-short
-	@$(MAKE) -j2 timed-check-idle timed-e2e
+	@$(MAKE) -j2 timed-e2e timed-unit-short timed-check-idle
 	@echo "SKIPPED: staticcheck, the race detector and the slow tests (make test-full runs them)"
 
 # .ci/run sets EDGE_FULL_LIST to a file, in which make test lists the end-to-end tests that
@@ -256,12 +255,14 @@ e2e: $(REPORT)
 	$(GOTEST) -json -count=1 -timeout $(if $(EDGE_SOAK),240m,60m) -parallel $(if $(EDGE_FULL)$(EDGE_SOAK),$(SLOW),$(WAITING)) ./e2e | $(REPORT)
 
 e2e-busy: SELECT = grep -E '$(BUSY)'
+e2e-busy: PARALLEL = $(SLOW)
 e2e-waiting: SELECT = grep -vE '$(BUSY)|$(INSTALLS)'
+e2e-waiting: PARALLEL = $(WAITING)
 e2e-busy e2e-waiting: $(REPORT)
 	@test -z "$(EDGE_FULL_LIST)" -o -s "$(EDGE_FULL_LIST)" || { echo "EDGE_FULL_LIST names no tests: run make test with it first"; exit 1; }
 	all=$$($(if $(EDGE_FULL_LIST),sort -u "$(EDGE_FULL_LIST)",$(GOTEST) -list . ./e2e)) || { echo "$$all"; exit 1; }; \
 	names=$$(grep '^Test' <<<"$$all" | $(SELECT) | paste -sd '|') || { echo "$@: found no tests to run"; exit 1; }; \
-	$(GOTEST) -json -count=1 -timeout 60m -parallel $(SLOW) -run "^($$names)$$" ./e2e | $(REPORT)
+	$(GOTEST) -json -count=1 -timeout 60m -parallel $(PARALLEL) -run "^($$names)$$" ./e2e | $(REPORT)
 
 e2e-install: $(REPORT)
 	$(GOTEST) -json -count=1 -timeout 60m -run '$(INSTALLS)' ./e2e | $(REPORT)
