@@ -28,6 +28,11 @@ const (
 	workloadFullDiskGiB = 1
 )
 
+// processorNote gives the ratios of earlier results files, which one run cannot measure.
+const processorNote = "\n\n**The ratio for the whole trace depends on the processor.** " +
+	"The ratio to nginx was 0.95 to 1.01 for releases 0.6 to 0.10 on a Xeon at 2.0 GHz, and 0.80 for 0.5 on an EPYC. " +
+	"So it compares releases only on one machine."
+
 // workloadServer describes a server in the workload topic. It is started with an empty cache for each
 // trace.
 type workloadServer struct {
@@ -71,6 +76,7 @@ func measureWorkload(ctx context.Context, s *suite, t *benchmarkTopic) (*result,
 		"More of the requests are misses, so compare the ratios to nginx.", large.objects, float64(large.bytes)/1e9, workloadLargeDiskGiB)
 	r.Note += fmt.Sprintf(" The rows with a full disk have the first trace and %d GiB. "+
 		"nginx checks its size only every 10 s, so it keeps more than that.", workloadFullDiskGiB)
+	r.Note += processorNote
 	tallies, err := s.replayOnServers(ctx, append(workloadServers, workloadServer{edgeOverHTTP3, (*suite).startWorkloadEdge}), usual, workloadDiskGiB)
 	if err != nil {
 		return nil, err
