@@ -24,7 +24,8 @@ const uplinkText = "Higher is better, and the aim is 90 %. New visitors arrive a
 	"The useful share of the link is what carries the pages that arrive in time. A peak lasts 40 s, and the pages that end in its second half count."
 
 const uplinkNote = "edge has `server.limits.bandwidth: 50Mbit`, and [refuses the excess](guides/rushes.md#the-uplink). nginx has no limit set. " +
-	"Pages that began earlier count too, so a share can exceed 100 %."
+	"Pages that began earlier count too, so a share can exceed 100 %. " +
+	"A median of 0 means that no page arrived in time."
 
 var (
 	uplinkProfile = link.Profile{RoundTrip: 30 * time.Millisecond, Mbits: 50, Queue: 50 * time.Millisecond, BBR: true, Shared: true}

@@ -28,10 +28,10 @@ const (
 	workloadFullDiskGiB = 1
 )
 
-// processorNote gives the ratios of earlier results files, which one run cannot measure.
+// processorNote compares results from two machines, which one run cannot do.
 const processorNote = "\n\n**The ratio for the whole trace depends on the processor.** " +
-	"The ratio to nginx was 0.95 to 1.01 for releases 0.6 to 0.10 on a Xeon at 2.0 GHz, and 0.80 for 0.5 on an EPYC. " +
-	"So it compares releases only on one machine."
+	"edge has cost about as much CPU time as nginx on a Xeon at 2.0 GHz, and about a fifth less on an EPYC. " +
+	"Compare releases only on one machine."
 
 // workloadServer describes a server in the workload topic. It is started with an empty cache for each
 // trace.
