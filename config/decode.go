@@ -38,8 +38,9 @@ type decoder struct {
 	explicitZeroPaths                    []string // paths explicitly set to the number 0
 	problems                             []Problem
 	warnings                             []Problem
-	omittedProblems                      int // problems beyond collectedProblemsMax
-	omittedWarnings                      int // warnings beyond problemsMax
+	causes                               []error // see Error
+	omittedProblems                      int     // problems beyond collectedProblemsMax
+	omittedWarnings                      int     // warnings beyond problemsMax
 	valueCount                           int
 	// fieldCache caches fieldsOf: a large file has the same blocks thousands of times.
 	fieldCache map[reflect.Type]map[string][]int
@@ -63,7 +64,7 @@ func (d *decoder) err() error {
 	if len(d.problems) == 0 {
 		return nil
 	}
-	return newError(d.problems, d.omittedProblems)
+	return newError(d.problems, d.omittedProblems, d.causes...)
 }
 
 // report records a validation problem, unless it follows from a decoding error.

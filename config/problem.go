@@ -39,7 +39,12 @@ type Error struct {
 	Problems []Problem
 	// OmittedCount counts problems beyond the first 100.
 	OmittedCount int
+
+	causes []error // of the variables that could not be expanded, which may be read from files
 }
+
+// Unwrap returns the errors behind the problems with variables.
+func (e *Error) Unwrap() []error { return e.causes }
 
 // Error returns a line for each problem.
 func (e *Error) Error() string {
@@ -53,10 +58,10 @@ func (e *Error) Error() string {
 	return strings.Join(lines, "\n")
 }
 
-func newError(problems []Problem, more int) *Error {
+func newError(problems []Problem, more int, causes ...error) *Error {
 	slices.SortStableFunc(problems, func(a, b Problem) int { return a.Line - b.Line })
 	over := max(len(problems)-problemsMax, 0)
-	return &Error{Problems: problems[:len(problems)-over], OmittedCount: more + over}
+	return &Error{Problems: problems[:len(problems)-over], OmittedCount: more + over, causes: causes}
 }
 
 // joinPath appends a key or an index to a path.

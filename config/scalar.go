@@ -31,6 +31,7 @@ func (d *decoder) decodeScalar(n *yaml.Node, line int, path string, out reflect.
 	text, secrets, err := expandVariables(text, d.env)
 	d.addSecretValues(secrets...)
 	if err != nil {
+		d.causes = append(d.causes, err)
 		d.decodeError(line, path, "%s", err)
 		return
 	}
