@@ -30,6 +30,10 @@ const (
 	mapBytesMax  = 512 * unit.MiB
 	mapLinesMax  = 4_000_000
 	mapValuesMax = 100_000
+
+	entrySyntax  = `a network followed by a location, such as "192.0.2.0/24 fra" or "192.0.2.0/24 50.1,8.7"`
+	headerSyntax = `a header line: name the network's column "network", and the PoP's "site", ` +
+		`or without a PoP use "latitude" and "longitude"`
 )
 
 // readMapFile reads the map at path. If two lines name the same network, the later one wins.
@@ -56,7 +60,12 @@ func parseMap(text, path string) (*cidrMap, error) {
 			continue
 		}
 		networks, rest := parseNetworks(fields[min(columns.network, len(fields)):])
-		if networks == nil && columns.separator == 0 && len(all) == 0 && columns.parse(fields, separator) {
+		if networks == nil && columns.separator == 0 && len(all) == 0 {
+			var ok bool
+			columns, ok = parseHeader(fields, separator)
+			if !ok {
+				return nil, textfile.ErrorAt(path, number, fmt.Errorf("%q is not %s, or %s", line, entrySyntax, headerSyntax))
+			}
 			continue
 		}
 		if columns.separator != 0 {
@@ -64,7 +73,7 @@ func parseMap(text, path string) (*cidrMap, error) {
 		}
 		location := locationText(rest)
 		if networks == nil || location == "" {
-			return nil, textfile.ErrorAt(path, number, fmt.Errorf(`%q is not a network followed by a location, such as "192.0.2.0/24 fra" or "192.0.2.0/24 50.1,8.7"`, line))
+			return nil, textfile.ErrorAt(path, number, fmt.Errorf("%q is not %s", line, entrySyntax))
 		}
 		value, err := m.internValue(index, location)
 		if err != nil {
@@ -198,20 +207,16 @@ type headerRow struct {
 	network, site, latitude, longitude int  // -1 if the column is missing
 }
 
-// parse sets h from a row of column names. It reports whether the row is a usable header.
-func (h *headerRow) parse(fields []string, separator byte) bool {
-	column := func(names ...string) int {
-		return slices.IndexFunc(fields, func(field string) bool { return slices.Contains(names, strings.ToLower(field)) })
+// parseHeader parses a row of column names. It reports whether the row is a usable header.
+func parseHeader(fields []string, separator byte) (headerRow, bool) {
+	column := func(name string) int {
+		return slices.IndexFunc(fields, func(field string) bool { return strings.EqualFold(field, name) })
 	}
-	found := headerRow{
-		separator, max(column("network", "cidr", "prefix", "subnet", "range", "start", "from"), 0),
-		column("site", "pop", "location", "datacenter"), column("latitude", "lat"), column("longitude", "lon", "lng", "long"),
-	}
-	if found.site == found.network || found.site < 0 && (found.latitude < 0 || found.longitude < 0) {
-		return false
-	}
-	*h = found
-	return true
+	h := headerRow{separator, column("network"), column("site"), column("latitude"), column("longitude")}
+	// 0.11 reads the PoP from these columns, so coordinates must not silently replace them. 0.13 can drop this.
+	misnamedSite := max(column("pop"), column("location"), column("datacenter")) >= 0
+	hasPoint := h.latitude >= 0 && h.longitude >= 0 && !misnamedSite
+	return h, h.network >= 0 && (h.site >= 0 || hasPoint)
 }
 
 // locationColumns returns the fields of a row that hold its PoP or coordinates.

@@ -59,6 +59,8 @@ func TestMapFileSyntax(t *testing.T) {
 		"a heading":                 "network,country,site\n198.51.100.0/24,JP,nrt",
 		"a heading with a point":    "Network;City;Latitude;Longitude\n198.51.100.0/24;Tokyo;35,8;140,4",
 		"columns in another order":  "note,site,network\nNew York,nrt,198.51.100.0/24",
+		"a location and a site":     "network,location,site\n198.51.100.0/24,Tokyo,nrt",
+		"a heading with a range":    "network,last,site\n198.51.100.0,198.51.100.255,nrt",
 		"rows without anything":     "sep=;\n;;\nnetwork;site;note\n198.51.100.0/24;nrt;\n;;",
 		"a remark without a space":  "198.51.100.0/24 nrt#Tokyo",
 		"UTF-16":                    encodeUTF16("198.51.100.0/24 nrt\r\n"),
@@ -88,6 +90,31 @@ func TestMapFileSyntax(t *testing.T) {
 		if _, err := parseMap("# a map\n\n"+line+"\n", "map"); err == nil || !strings.HasPrefix(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", line, err, want)
 		}
+	}
+}
+
+// A column with another name is never guessed, and no other column silently takes its place.
+func TestMapFileRefusesOtherColumnNames(t *testing.T) {
+	for _, c := range []struct{ header, row, names string }{
+		{"NAME,site", "198.51.100.0/24,nrt", "cidr prefix subnet range start from ip"},
+		{"gateway,NAME,site", "192.0.2.1,198.51.100.0/24,nrt", "cidr prefix subnet range start from"},
+		{"network,NAME", "198.51.100.0/24,nrt", "pop location datacenter"},
+		{"network,NAME,latitude,longitude", "198.51.100.0/24,nrt,50.1,8.7", "PoP location datacenter"},
+		{"network,NAME,longitude", "198.51.100.0/24,35.8,140.4", "lat"},
+		{"network,latitude,NAME", "198.51.100.0/24,35.8,140.4", "lon lng long"},
+	} {
+		for name := range strings.FieldsSeq(c.names) {
+			header := strings.Replace(c.header, "NAME", name, 1)
+			_, err := parseMap("# a map\n"+header+"\n"+c.row+"\n", "map")
+			got := fmt.Sprint(err)
+			if !strings.HasPrefix(got, fmt.Sprintf("map:2: %q", header)) || !strings.HasSuffix(got, headerSyntax) {
+				t.Errorf("%s: got %v, want an error with the line and the names of the columns", header, err)
+			}
+		}
+	}
+	_, err := parseMap("network,site,lat,lon\n198.51.100.0/24,,35.8,140.4\n", "map")
+	if !strings.HasPrefix(fmt.Sprint(err), "map:2: ") {
+		t.Errorf("a row with only such columns: got %v, want an error in line 2", err)
 	}
 }
 
