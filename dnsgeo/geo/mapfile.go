@@ -55,23 +55,24 @@ func parseMap(text, path string) (*cidrMap, error) {
 			return nil, textfile.ErrorAt(path, 0, fmt.Errorf("has more than %d lines", mapLinesMax))
 		}
 		line, _, _ = strings.Cut(line, "#")
-		fields, separator := splitFields(line, columns.separator)
+		fields, _ := splitFields(line, columns.separatorFor(line))
 		if strings.Join(fields, "") == "" || len(all) == 0 && strings.HasPrefix(line, "sep=") { // an empty row, or a spreadsheet's "sep=" line
 			continue
 		}
 		networks, rest := parseNetworks(fields[min(columns.network, len(fields)):])
 		if networks == nil && columns.separator == 0 && len(all) == 0 {
 			var ok bool
-			columns, ok = parseHeader(fields, separator)
+			columns, ok = parseHeader(line)
 			if !ok {
-				return nil, textfile.ErrorAt(path, number, fmt.Errorf("%q is not %s, or %s", line, entrySyntax, headerSyntax))
+				err := fmt.Errorf("%q is not %s, or %s", line, entrySyntax, headerSyntax)
+				return nil, textfile.ErrorAt(path, number, err)
 			}
 			continue
 		}
-		if columns.separator != 0 {
-			rest = columns.locationColumns(fields)
-		}
 		location := locationText(rest)
+		if columns.separator != 0 {
+			location = columns.location(fields)
+		}
 		if networks == nil || location == "" {
 			return nil, textfile.ErrorAt(path, number, fmt.Errorf("%q is not %s", line, entrySyntax))
 		}
@@ -87,28 +88,32 @@ func parseMap(text, path string) (*cidrMap, error) {
 	return m, nil
 }
 
-// splitFields splits a line at separator, which is a comma, a semicolon, or a space for any run of
+// splitFields splits a line at separator, which is a comma, a semicolon, a tab, or a space for any run of
 // blanks. If separator is 0, it is detected after the first field. The separator used is returned.
 func splitFields(line string, separator byte) ([]string, byte) {
+	blanks := " \t"
+	if separator == '\t' {
+		blanks = " "
+	}
 	var fields []string
-	for line = strings.TrimSpace(line); line != ""; line = strings.TrimLeft(line, " \t") {
+	for line = strings.TrimSpace(line); line != ""; line = strings.TrimLeft(line, blanks) {
 		var field string
 		if quote := line[0]; (quote == '"' || quote == '\'') && strings.IndexByte(line[1:], quote) >= 0 {
 			field, line, _ = strings.Cut(line[1:], string(quote))
-			line = strings.TrimLeft(line, " \t")
+			line = strings.TrimLeft(line, blanks)
 		} else {
 			ends := " \t"
 			switch separator {
 			case 0:
 				ends = " \t,;"
-			case ',', ';':
+			case ',', ';', '\t':
 				ends = string(separator)
 			}
 			end := strings.IndexAny(line, ends)
 			if end < 0 {
 				end = len(line)
 			}
-			field, line = strings.TrimSpace(line[:end]), strings.TrimLeft(line[end:], " \t")
+			field, line = strings.TrimSpace(line[:end]), strings.TrimLeft(line[end:], blanks)
 		}
 		fields = append(fields, field)
 		if separator == 0 {
@@ -126,13 +131,21 @@ func splitFields(line string, separator byte) ([]string, byte) {
 			fields = fields[:n-1]
 		}
 	}
-	for i := 1; separator == ';' && i+1 < len(fields); i++ { // convert decimal commas
-		latitude, longitude := strings.Replace(fields[i], ",", ".", 1), strings.Replace(fields[i+1], ",", ".", 1)
+	for i := 1; i+1 < len(fields); i++ {
+		if separator != ';' && (!strings.Contains(fields[i], ",") || !strings.Contains(fields[i+1], ",")) {
+			continue // a single "50,8" is a point
+		}
+		latitude, longitude := withDecimalPoint(fields[i]), withDecimalPoint(fields[i+1])
 		if isNumber(latitude) && isNumber(longitude) {
 			fields[i], fields[i+1] = latitude, longitude
 		}
 	}
 	return fields, separator
+}
+
+// withDecimalPoint converts the decimal comma in a number, and drops a comma around it.
+func withDecimalPoint(number string) string {
+	return strings.Replace(strings.Trim(number, ","), ",", ".", 1)
 }
 
 func isNumber(text string) bool {
@@ -204,30 +217,46 @@ func networksBetween(first netip.Addr, to string) []netip.Prefix {
 // headerRow holds the column indexes that the file's header row defines.
 type headerRow struct {
 	separator                          byte // 0 if the file has no header row
-	network, site, latitude, longitude int  // -1 if the column is missing
+	count                              int
+	network, site, latitude, longitude int // -1 if the column is missing
 }
 
 // parseHeader parses a row of column names. It reports whether the row is a usable header.
-func parseHeader(fields []string, separator byte) (headerRow, bool) {
+func parseHeader(line string) (headerRow, bool) {
+	fields, separator := splitFields(line, 0)
+	// With single tabs, as a spreadsheet saves them, a cell may have spaces or be empty. Several align columns.
+	if separator == ' ' && strings.Contains(line, "\t") && !strings.Contains(line, "\t\t") {
+		fields, separator = splitFields(line, '\t')
+	}
 	column := func(name string) int {
 		return slices.IndexFunc(fields, func(field string) bool { return strings.EqualFold(field, name) })
 	}
-	h := headerRow{separator, column("network"), column("site"), column("latitude"), column("longitude")}
+	h := headerRow{separator, len(fields), column("network"), column("site"), column("latitude"), column("longitude")}
 	// 0.11 reads the PoP from these columns, so coordinates must not silently replace them. 0.13 can drop this.
 	misnamedSite := max(column("pop"), column("location"), column("datacenter")) >= 0
 	hasPoint := h.latitude >= 0 && h.longitude >= 0 && !misnamedSite
 	return h, h.network >= 0 && (h.site >= 0 || hasPoint)
 }
 
-// locationColumns returns the fields of a row that hold its PoP or coordinates.
-func (h *headerRow) locationColumns(fields []string) []string {
+// separatorFor returns the separator of a row. Below a header with tabs, a row that was typed or aligned
+// by hand has no tab, or more than the header.
+func (h *headerRow) separatorFor(line string) byte {
+	tabs := strings.Count(line, "\t")
+	if h.separator == '\t' && (tabs == 0 || tabs >= h.count) {
+		return ' '
+	}
+	return h.separator
+}
+
+// location returns the PoP name or "latitude,longitude" of a row, or "" if it has neither.
+func (h *headerRow) location(fields []string) string {
 	if h.site >= 0 && h.site < len(fields) && fields[h.site] != "" {
-		return fields[h.site : h.site+1]
+		return fields[h.site]
 	}
 	if h.latitude >= 0 && h.longitude >= 0 && max(h.latitude, h.longitude) < len(fields) {
-		return []string{fields[h.latitude], fields[h.longitude]}
+		return withDecimalPoint(fields[h.latitude]) + "," + withDecimalPoint(fields[h.longitude])
 	}
-	return nil
+	return ""
 }
 
 // locationText returns the PoP name or "latitude,longitude" at the start of fields, or "" if there are

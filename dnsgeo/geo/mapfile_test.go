@@ -1,6 +1,7 @@
 package geo
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"net/netip"
@@ -115,6 +116,38 @@ func TestMapFileRefusesOtherColumnNames(t *testing.T) {
 	_, err := parseMap("network,site,lat,lon\n198.51.100.0/24,,35.8,140.4\n", "map")
 	if !strings.HasPrefix(fmt.Sprint(err), "map:2: ") {
 		t.Errorf("a row with only such columns: got %v, want an error in line 2", err)
+	}
+}
+
+func TestMapFileColumnsAreNotMisread(t *testing.T) {
+	const network = "198.51.100.0/24"
+	for text, want := range map[string]string{ // want is the PoP, the point, or the start of the error
+		"network\tcity\tsite\nNET\tNew York\tiad":                   "iad",
+		"network\tcity name\tsite\nNET\t\"New York\"\tiad":          "iad",
+		"network\tcity\tsite\tnote\nNET\t\tiad\toffice":             "iad",
+		"network\t\tcity\tsite\nNET\tBoston\t\tiad":                 "iad",
+		"network\tcity\tsite\nNET Boston iad":                       "iad",
+		"network\tsite\nNET\t\tiad":                                 "iad",
+		"network\tcity\tlatitude\tlongitude\nNET\tLe Mans\t48\t0,2": "{48 0.2}",
+		"network,latitude,longitude\nNET,\"35,8\",140":              "{35.8 140}",
+		"network latitude longitude\nNET 35.8, 140.4":               "{35.8 140.4}",
+		"NET\t35,8\t140,4":                                          "{35.8 140.4}",
+		`NET,"35,8","140,4"`:                                        "{35.8 140.4}",
+		"NET 35,8 3":                                                "{35 8}",
+		"NET 35, 140":                                               "{35 140}",
+		"network,latitude,longitude\nNET,n/a,140.4":                 `map:2: "n/a,140.4" is not a valid location`,
+		"network,latitude,longitude\nNET,38.9,\u221277.5":           "map:2: \"38.9,\u221277.5\" is not a valid",
+		"network,latitude,longitude,note\nNET,38.9,,office":         `map:2: "38.9," is not a valid location`,
+	} {
+		m, err := parseMap(strings.Replace(text, "NET", network, 1), "map")
+		got := fmt.Sprint(err)
+		if err == nil {
+			location, _ := m.Locate(netip.MustParseAddr("198.51.100.7"))
+			got = cmp.Or(location.Site, fmt.Sprint(location.Point))
+		}
+		if got != want && (err == nil || !strings.HasPrefix(got, want)) {
+			t.Errorf("%q: got %s, want %s", text, got, want)
+		}
 	}
 }
 
