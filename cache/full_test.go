@@ -5,6 +5,7 @@ package cache
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"hash/crc32"
 	"io"
@@ -26,6 +27,7 @@ type twin struct {
 	*fixture
 	full    bool
 	noDisk  bool // a large body never has room
+	owned   bool // another node owns the URL, so the disk takes no single download
 	body    []byte
 	chunked bool // the origin omits the body's length
 
@@ -138,9 +140,13 @@ func TestFullNodeBehavesLikeAnEmptyOne(t *testing.T) {
 					empty := (&twin{body: body, chunked: chunked}).play(t, story)
 					full := (&twin{body: body, chunked: chunked, full: true}).play(t, story)
 					wantSameStory(t, "a full disk", full, empty)
-					if name == "decompressed" {
+					switch name {
+					case "decompressed", "slow client":
 						noDisk := (&twin{body: body, chunked: chunked, noDisk: true}).play(t, story)
 						wantSameStory(t, "no disk", noDisk[:1], empty[:1]) // only the client: the body is uncacheable there
+					case "paused client":
+						owned := (&twin{body: body, chunked: chunked, owned: true}).play(t, story)
+						wantSameStory(t, "another owner", owned, empty)
 					}
 				})
 			}
@@ -160,6 +166,9 @@ func (w *twin) play(t *testing.T, story func(*twin)) []string {
 	synctest.Test(t, func(t *testing.T) {
 		w.fixture = newFixture(t, route.Host{}, !w.noDisk)
 		w.setOrigin(w.slowResponse(w.body, append(cacheableText, "Etag", `"1"`)...))
+		if w.owned {
+			w.cache.SetPeers(relayingOwner{w.origin})
+		}
 		w.age()
 		story(w)
 		w.age()
@@ -176,6 +185,31 @@ func (w *twin) play(t *testing.T, story func(*twin)) []string {
 	})
 	return w.seen
 }
+
+// A relayingOwner is a node of the same PoP that owns every URL, and sends what the origin does.
+type relayingOwner struct{ origin *scriptedOrigin }
+
+func (relayingOwner) Next(string, message.Level, uint64) Hop {
+	return Hop{Node: "owner", Level: message.LevelSite}
+}
+
+func (o relayingOwner) Fetch(
+	ctx context.Context, _ string, _ *PeerRequest, _ func(int, []message.Field), _ func(),
+) (*PeerResponse, Retry, error) {
+	resp, err := o.origin.respond(new(http.Request).WithContext(ctx))
+	if err != nil {
+		return nil, RetryNever, err
+	}
+	header := PeerHeader{Status: resp.StatusCode, Anonymous: true, FreshFor: time.Minute}
+	for name := range resp.Header {
+		header.Fields = append(header.Fields, message.Field{strings.ToLower(name), resp.Header.Get(name)})
+	}
+	return &PeerResponse{header, resp}, RetryNever, nil
+}
+
+func (relayingOwner) Observe(*message.Request, bool)      {}
+func (relayingOwner) Recheck(string, func() *PeerRequest) {}
+func (relayingOwner) Invalidate(Invalidation)             {}
 
 // age lets background fetches and copies end, and then ages the full node.
 func (w *twin) age() {

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"edgecdn/request/route"
 )
 
 const originPatience = time.Minute
@@ -65,6 +67,32 @@ func TestFirstDownloadIsResumedOnlyWithItsOwnVersion(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestDownloadWithoutRoomIsResumedWithItsOwnVersion(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newFixture(t, route.Host{}, false)
+		first := impatient((&rangeOrigin{size: largeFileBytes, etag: `"1"`}).respond)
+		b.setOrigin(first)
+		want := patternBytes(0, largeFileBytes, 0)
+		for i := range 2 {
+			w := slowClient()
+			b.serve(t.Context(), w, b.request("GET", "/a"))
+			if w.aborted || !bytes.Equal(w.body.Bytes(), want) {
+				t.Errorf("request %d: got %d bytes, aborted: %v; want the whole file", i, w.body.Len(), w.aborted)
+			}
+			b.do(t.Context(), b.request("GET", "/a")) // it leaves a mark, which the next request finds
+		}
+		b.setOrigin(func(r *http.Request) (*http.Response, error) {
+			b.setOrigin((&rangeOrigin{size: largeFileBytes, etag: `"2"`, seed: 1}).respond)
+			return first(r)
+		})
+		w := slowClient()
+		b.serve(t.Context(), w, b.request("GET", "/a"))
+		if !w.aborted || !bytes.HasPrefix(want, w.body.Bytes()) {
+			t.Errorf("got %d bytes, aborted: %v; want an aborted part of the first version", w.body.Len(), w.aborted)
+		}
+	})
 }
 
 func TestResumingEndsWithoutProgress(t *testing.T) {
