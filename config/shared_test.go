@@ -112,6 +112,9 @@ func TestMemoryGrowsWithTheSumOfTwoSizes(t *testing.T) {
 		"inherited lists":     {"route {path: /#/*}", network, 500},
 		"lists of streams":    {"stream access: {allow: LIST, deny: LIST}", network, 500},
 		"redirects":           {"redirects: LIST", redirect, 200},
+		"routes":              {"routes: LIST, body_bytes: 1#KiB", "{path: /#/*, cache: {freshness: [{lifetime: 1m}]}},", 200},
+		"restricted routes":   {"routes: LIST", "{path: /#/*, access: {allow: [192.0.2.1], rates: [{requests: 1}]}},", 200},
+		"narrowed lists":      {"access: {allow: LIST}, routes: [{path: /*, access: {allow: LIST}}, {path: /}]", network, 500},
 		"rules":               {"rules: LIST", "{when: {path: [/#/*]}, cache: {freshness: [{lifetime: 1m}]}},", 64},
 		"guarded rules":       {"rules: LIST", "{when: {path: [/#/*], query: [a]}, methods: [GET]},", 64},
 		"users":               {"access: {users: LIST}" + restricted, inlineUser, 500},
@@ -142,8 +145,7 @@ func TestMemoryGrowsWithTheSumOfTwoSizes(t *testing.T) {
 	}
 }
 
-// Each host needs its own compiled routes, because they inherit its settings.
-func TestSharedRoutesAreDecodedOnce(t *testing.T) {
+func TestSharedRoutesInheritFromEachHost(t *testing.T) {
 	const item = "{path: /#/*, cache: {freshness: [{lifetime: 1m}]}},"
 	c := mustParse(t, withAliases(fileWithUses("routes: LIST, body_bytes: 1#KiB", 2), 3, item), "")
 	if &c.Hosts[0].Routes[0] != &c.Hosts[1].Routes[0] {

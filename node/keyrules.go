@@ -85,7 +85,7 @@ func openKeyRules(data string, log *purge.Log, hosts []route.Host, order uint64)
 	case err == nil && saved.Log != k.purgeLogIncarnation: // the store has been emptied
 		k.rules = route.KeyRulesOf(hosts)
 	case err == nil:
-		if _, err := saved.Hosts.Table(); err == nil { // a file without a checksum may be damaged too
+		if saved.Hosts.Check() == nil { // a file without a checksum may be damaged too
 			k.rules = saved.Hosts
 		}
 	}

@@ -257,7 +257,7 @@ func TestEveryCounterIsExported(t *testing.T) {
 		{new(notify.Stats), func(e emitter, s any) { e.tagged(s) }},
 		{new(logsend.Stats), func(e emitter, s any) { e.logDestinations([]logsend.State{{Stats: s.(*logsend.Stats)}}) }},
 		{new(access.Stats), func(e emitter, s any) { e.access(s.(*access.Stats)) }},
-		{new(route.RuleStats), func(e emitter, s any) { e.rules(s.(*route.RuleStats)) }},
+		{new(route.Stats), func(e emitter, s any) { e.routes(s.(*route.Stats)) }},
 		{new(h1.Stats), func(e emitter, s any) { e.h1(s.(*h1.Stats)) }},
 		{new(h2.Stats), func(e emitter, s any) { e.h2(s.(*h2.Stats)) }},
 		{new(h3.Stats), func(e emitter, s any) { e.h3(s.(*h3.Stats)) }},

@@ -21,7 +21,7 @@ func (in *accessCheck) checkFixedPages(origin string) accessFindings {
 func (g *guard) findLimitedFixedPages() {
 	// Only a pattern for all paths matches the empty one.
 	in := accessCheck{
-		guard: g, pathBuffer: new(pathBuffer), effectiveRoute: g.host.rootRoute, activeRuleMask: ^uint64(0),
+		guard: g, pathBuffer: new(pathBuffer), effectiveRoute: g.host.rootRoute(), activeRuleMask: ^uint64(0),
 	}
 	g.limitsFixedPages = slices.ContainsFunc(g.host.origins, func(origin string) bool {
 		return in.walkFixedPages(checkScope{origin: origin, anyRequest: true}) != unrestricted
@@ -68,13 +68,13 @@ func (in *accessCheck) singlesOut(page string) bool {
 }
 
 func (in *accessCheck) routeSinglesOut(folded string) bool {
-	for end := range min(len(folded), in.longestPatternLen) + 1 {
+	for end := range min(len(folded), in.host.list.longestFoldedLen) + 1 {
 		whole := end == len(folded)
 		if !whole && folded[end] != '/' {
 			continue
 		}
-		for _, r := range in.routes[folded[:end]] {
-			if (whole || r.isPrefix()) && r.limitingRoute != nil && !r.limitingRoute.contains(in.path) {
+		for _, e := range in.host.list.byFoldedPattern[folded[:end]] {
+			if (whole || e.isPrefix()) && e.limitingEntry != nil && !e.limitingEntry.contains(in.path) {
 				return true
 			}
 		}

@@ -33,7 +33,7 @@ func TestOnlySwitchingWidthsChangesKeys(t *testing.T) {
 		if since := after[0].Since; since.All != 0 || (since.Queries == 7) != c.changes {
 			t.Errorf("case %d: got %+v, want a change of the keys with a query: %t", i, since, c.changes)
 		}
-		saved, _ := after.Table()
+		saved, _ := after.table()
 		configured, _ := NewTable(c.after)
 		for _, path := range []string{"/a.jpg", "/x/a.jpg"} {
 			got, _ := saved.Match("a.test", path)

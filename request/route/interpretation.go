@@ -30,8 +30,8 @@ func (g interpretation) effectiveRoute() *Route {
 // applyNonNormal implements Apply for a path that is not normalised. On entry, sent.route is the result
 // of Match, which is the route of the normalised path.
 func (r *Route) applyNonNormal(sent interpretation, path string, req *Request) (*Route, error) {
-	if r.ownerHost != nil {
-		sent.route = r.ownerHost.find(path)
+	if h := r.ownerHost; h != nil && h.list.find(path) != r.entry {
+		sent.route = h.find(path)
 	}
 	var buffer [1024]byte
 	decoded := interpretation{r, r.matchingRules(buffers.UnsafeString(appendNormal(buffer[:0], path)), req)}

@@ -176,5 +176,5 @@ func (e *exposureCheck) isDeclaredPublic(r *Route) bool {
 			return true
 		}
 	}
-	return r.accessRoute != nil
+	return r.entry.accessEntry != nil
 }

@@ -28,22 +28,23 @@ const fixedBodyBytesMax = 64 << 10
 // pageCache holds loaded pages by file name, so that each file is read once.
 type pageCache map[string]ErrorPage
 
-// load loads the error pages of a host's routes, and reads the files that its rules name.
-func (p pageCache) load(h *host, cfg *Host) error {
-	var problems error
-	for _, r := range h.routes() {
-		problems = errors.Join(problems, p.loadRoute(r))
+// load reads the files that a host's routes and rules name.
+func (p pageCache) load(h *host) (problems error) {
+	for i := range h.list.entries {
+		e := &h.list.entries[i]
+		fallback := mergeFallback(h.config.Fallback, e.config.Fallback)
+		files := []string{fallback.Page}
+		for _, page := range fallback.Resolved {
+			files = append(files, page.file)
+		}
+		if err := p.readAll(files); err != nil {
+			problems = errors.Join(problems, fmt.Errorf("route: hosts[%d], %s: fallback.page: %w", h.index, e.pattern, err))
+		}
 	}
-	if h.rules == nil {
-		return problems
-	}
-	h.rules.pages = p
-	for k := range cfg.Rules {
-		rule, at := &cfg.Rules[k], fmt.Sprintf("route: hosts[%d].rules[%d]", h.rootRoute.HostIndex, k)
-		for _, file := range append(slices.Collect(maps.Values(rule.Fallback.Pages)), rule.Fallback.Page) {
-			if _, err := p.read(file); err != nil {
-				problems = errors.Join(problems, fmt.Errorf("%s.fallback.page: %w", at, err))
-			}
+	for k := range h.config.Rules {
+		rule, at := &h.config.Rules[k], fmt.Sprintf("route: hosts[%d].rules[%d]", h.index, k)
+		if err := p.readAll(append(slices.Collect(maps.Values(rule.Fallback.Pages)), rule.Fallback.Page)); err != nil {
+			problems = errors.Join(problems, fmt.Errorf("%s.fallback.page: %w", at, err))
 		}
 		if rule.Respond != nil {
 			page, err := p.read(rule.Respond.File)
@@ -58,8 +59,16 @@ func (p pageCache) load(h *host, cfg *Host) error {
 	return problems
 }
 
-// read returns the named file as a page, or the zero page if name is "". It does not modify p if the
-// file is already cached.
+func (p pageCache) readAll(files []string) (problems error) {
+	slices.Sort(files)
+	for _, file := range slices.Compact(files) {
+		_, err := p.read(file)
+		problems = errors.Join(problems, err)
+	}
+	return problems
+}
+
+// read returns the named file as a page, or the zero page if name is "".
 func (p pageCache) read(name string) (ErrorPage, error) {
 	page, known := p[name]
 	if known || name == "" {
@@ -72,21 +81,17 @@ func (p pageCache) read(name string) (ErrorPage, error) {
 	return p[name], err
 }
 
-// loadRoute loads the bodies of r's error pages.
-func (p pageCache) loadRoute(r *Route) (problems error) {
-	load := func(named ErrorPage) ErrorPage {
-		page, err := p.read(named.file)
-		if err != nil {
-			problems = fmt.Errorf("route: hosts[%d], %s: fallback.page: %w", r.HostIndex, r.Pattern, err)
-		}
+// fill gives r's error pages their bodies, which must already have been read.
+func (p pageCache) fill(r *Route) {
+	withBody := func(named ErrorPage) ErrorPage {
+		page := p[named.file]
 		page.Status = named.Status
 		return page
 	}
-	r.outagePage = load(r.outagePage)
+	r.outagePage = withBody(r.outagePage)
 	for status, page := range r.errorPages {
-		r.errorPages[status] = load(page)
+		r.errorPages[status] = withBody(page)
 	}
-	return problems
 }
 
 // RefusalPage is like PageFor, but for requests that edge itself refuses. It returns only pages that

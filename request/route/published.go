@@ -22,14 +22,13 @@ func (p *Policy) storesPublished() bool {
 	return p.Origin == Published || p.usesPublished() && slices.ContainsFunc(p.Fallback.Statuses, func(status int) bool { return status < 500 })
 }
 
-// SetVersions sets the function that returns the version of each route's published site. It calls
-// source for each route; source may return nil. Call it before the table is used.
+// SetVersions sets the function that returns the version of each host's published site. It calls
+// source with a route of each host; source may return nil. Call it before the table is used.
 func (t *Table) SetVersions(source func(*Route) func(host string) string) {
 	for h := range t.hosts {
-		for _, r := range h.routes() {
-			r.publishedVersion = source(r)
-		}
+		h.publishedVersion = source(h.rootRoute())
 	}
+	t.kept.dropAll()
 }
 
 // Version returns the part of the cache key that changes with the published site, or "" if the route

@@ -3,22 +3,6 @@ package route
 // replaced.go records when a reload has replaced a table. Requests in flight keep its routes, and what they fetch
 // follows the old settings. So it must not count as newer than a purge that came after the reload.
 
-import (
-	"math"
-	"sync/atomic"
-)
-
-// shareLastOrder lets the routes see a later SetReplaced.
-func (t *Table) shareLastOrder() {
-	t.lastOrder = new(atomic.Uint64)
-	t.lastOrder.Store(math.MaxUint64)
-	for h := range t.hosts {
-		for _, r := range h.routes() {
-			r.lastOrder = t.lastOrder
-		}
-	}
-}
-
 // SetReplaced records that another table takes effect at a purge order, which must be above 0.
 func (t *Table) SetReplaced(order uint64) { t.lastOrder.Store(order - 1) }
 

@@ -10,22 +10,24 @@ import (
 	"strings"
 )
 
-// shared holds what the hosts of one table have in common. Routes are not among it: each has its host's settings.
+// shared holds what the hosts of one table have in common. It does not change once they are loaded.
 type shared struct {
-	addresses    AddressSets
-	redirects    perList[*redirectList]
-	rules        perList[[]rule]
-	guardedRules perList[[]guardedRule]
-	credentials  map[*Access]ownCredentials
-	users        userSets
-	pages        pageCache
-	texts        map[string]string // of conditions, which can list thousands of clients
+	addresses     AddressSets
+	routeLists    perList[*routeList]
+	redirects     perList[*redirectList]
+	rules         perList[[]rule]
+	guardedRules  perList[[]guardedRule]
+	credentials   map[*Access]ownCredentials
+	checkSettings checkSettings
+	users         userSets
+	pages         pageCache
+	texts         map[string]string // of conditions, which can list thousands of clients
 }
 
 func newShared(hosts []Host) *shared {
 	s := &shared{
-		addresses: AddressSets{}, redirects: perList[*redirectList]{},
-		rules: perList[[]rule]{}, guardedRules: perList[[]guardedRule]{},
+		addresses: AddressSets{}, routeLists: perList[*routeList]{}, redirects: perList[*redirectList]{},
+		rules: perList[[]rule]{}, guardedRules: perList[[]guardedRule]{}, checkSettings: checkSettings{},
 		credentials: map[*Access]ownCredentials{}, users: userSets{}, pages: pageCache{}, texts: map[string]string{},
 	}
 	for list := range addressLists(hosts) {

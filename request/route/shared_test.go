@@ -40,7 +40,7 @@ func TestSharedPasswordFileKeepsHostsApart(t *testing.T) {
 		for name := range own {
 			var accepted []string
 			for _, user := range []string{"staff", "olga", "gone"} {
-				if table.host(name).rootRoute.Credentials.Passwords.Verify([]byte(user), []byte(user)) {
+				if table.host(name).rootRoute().Credentials.Passwords.Verify([]byte(user), []byte(user)) {
 					accepted = append(accepted, user)
 				}
 			}
