@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"edgecdn/internal/authority"
 	"edgecdn/internal/diskwait"
 )
 
@@ -68,6 +69,7 @@ func (a *auditLog) record(c *credential, r *http.Request, action string, status 
 
 func (a *auditLog) recordWithReason(c *credential, r *http.Request, action string, status int, result, reason string) {
 	path, result := a.mask(r.RequestURI), a.mask(result) // a refusal may quote a URL
+	path, action, result = authority.Masked(path), authority.Masked(action), authority.Masked(result)
 	line := auditLine{time.Now().UTC(), c.name, clientAddr(r).String(), r.Method, truncate(path), truncate(action), status, truncate(result), truncate(reason)}
 	a.log.Info("admin: token used", "token", line.Token, "client", line.Client, "method", line.Method, "path", line.Path,
 		"what", line.What, "status", line.Status, "result", line.Result)

@@ -305,6 +305,16 @@ func TestPurgesAreLimitedToHosts(t *testing.T) {
 	}
 }
 
+func TestAuditLogHasNoPasswords(t *testing.T) {
+	s, token, _ := newTestServer(t, &fakeNode{purges: &purgesFake{}})
+	const url = "https://user:password@localhost/a"
+	s.do(postPurge(token, `{"urls":["`+url+`"]}`))
+	s.do(testRequest{method: "PURGE", path: url, authorization: "Bearer " + token})
+	if b, _ := os.ReadFile(s.audit.path); bytes.Contains(b, []byte("password@")) || bytes.Count(b, []byte("https://***@")) < 3 {
+		t.Errorf("audit log %s", b)
+	}
+}
+
 func TestPurgeErrors(t *testing.T) {
 	fake := &purgesFake{}
 	n := &fakeNode{purges: fake}

@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"edgecdn/internal/authority"
 	"edgecdn/purge"
 	"edgecdn/purge/forms"
 )
@@ -89,7 +90,7 @@ func (s *Server) purgeSelection(w http.ResponseWriter, r *http.Request, p *Metho
 	c := credentialOf(r)
 	all, err := p.purgeBodies(c, r)
 	if err != nil {
-		s.refusePurge(w, r, fmt.Sprintf("%s %.400s", r.Method, s.sources.WithoutToken(p.Host+r.URL.Path)), http.StatusBadRequest, err.Error(), nil)
+		s.refusePurge(w, r, fmt.Sprintf("%s %.400s", r.Method, s.sources.WithoutToken(authority.Masked(p.Host)+r.URL.Path)), http.StatusBadRequest, err.Error(), nil)
 		return
 	}
 	key, ok := idempotencyKey(w, r)

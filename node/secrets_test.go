@@ -62,6 +62,8 @@ hosts:
 		{"a.test", "/2026/12/play?sig=SECRET&src=https://c.test/t/4000000000/1/SECRET/a/b", "", 0},
 		{"c.test", "/a/b?_HLS_msn=7&CMCD=SECRET", "", 0},
 		{"b.test", "/?sig=of-the-origin", "https://a.test:8443/files/a?sig=SECRET", 0},
+		{"b.test", "http://SECRET@a.test/files/a?sig=SECRET", "https://SECRET@c.test/t/4000000000/1/SECRET/a/", 0},
+		{"SECRET@a.test", "/files/a?sig=SECRET", "https://SECRET@a.test/files/a?sig=SECRET", 0},
 	} {
 		x := listener.Begin(message.HTTP1)
 		x.Request.Method, x.Request.Authority, x.Request.Target, x.HeaderBytes = "GET", c.host, c.target, c.headerBytes

@@ -51,7 +51,7 @@ func (q *ExplainQuery) Parse() (p ParsedQuery, err error) {
 	p.Target = "/" + escapeTarget(strings.TrimPrefix(rest[end:], "/"))
 	p.Authority, _ = idna.ToASCII(strings.ToLower(rest[:end])) // validated below
 	if _, ok := authority.Parse(p.Authority, p.Scheme); !ok || !slices.Contains([]string{"", "http", "https"}, p.Scheme) {
-		return p, fmt.Errorf("%.80q is not a valid URL, such as https://www.example.com/page", q.URL)
+		return p, fmt.Errorf("%.80q is not a valid URL, such as https://www.example.com/page", authority.Masked(q.URL))
 	}
 	if p.Method = cmp.Or(q.Method, "GET"); !httpguts.ValidHeaderFieldName(p.Method) {
 		return p, fmt.Errorf("%.80q is not a valid HTTP method", q.Method)

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"edgecdn/internal/authority"
 	"edgecdn/request/access/signedurl"
 	"edgecdn/request/message"
 )
@@ -132,7 +133,8 @@ func (j *Job) recordFailure(f Failure) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if j.receipt.Failed++; j.receipt.Failed <= failuresMax {
-		f.URL, f.Reason = fmt.Sprintf("%.1000s", f.URL), fmt.Sprintf("%.1000s", maskRedirect(f.Reason))
+		f.URL = fmt.Sprintf("%.1000s", authority.Masked(f.URL))
+		f.Reason = fmt.Sprintf("%.1000s", maskRedirect(authority.Masked(f.Reason)))
 		j.receipt.Failures = append(j.receipt.Failures, f)
 	}
 }

@@ -285,6 +285,19 @@ func TestCopiedFieldsAreRemoved(t *testing.T) {
 	}
 }
 
+func TestFailuresHidePasswords(t *testing.T) {
+	withFixture(t, func(b *fixture) {
+		b.resultFor = func(string) cache.Preloaded {
+			return cache.Preloaded{Failure: "redirects to https://user:secret@b.test/"}
+		}
+		b.listBodies = map[string]string{"/list": "<urlset><url><loc>https://a.test/film</loc></url><url><loc>https://user:secret@a.test/</loc></url></urlset>"}
+		got := b.runJob(Request{Sitemaps: []string{"https://a.test/list"}}).Failures
+		if text := fmt.Sprint(got); strings.Contains(text, "secret") || strings.Count(text, "https://***@") != 2 {
+			t.Errorf("the failures are %s, want two masked URLs", text)
+		}
+	})
+}
+
 func TestFailuresHideSignedRedirects(t *testing.T) {
 	withFixture(t, func(b *fixture) {
 		b.resultFor = func(string) cache.Preloaded {

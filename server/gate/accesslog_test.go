@@ -148,6 +148,26 @@ func TestOnlyTheJSONLogLooksUpTheCountry(t *testing.T) {
 	}
 }
 
+func TestLogHasNoPasswords(t *testing.T) {
+	for _, format := range []string{"json", "combined"} {
+		l, err := newAccessLog(AccessLog{Format: format}, nil, new(Stats), slog.New(slog.DiscardHandler))
+		if err != nil {
+			t.Fatal(err)
+		}
+		x := &Exchange{listener: &Listener{Gate: new(Gate)}}
+		x.Request.Host, x.Request.Target = "user:secret@a.test", "http://user:secret@a.test/"
+		x.Request.Fields = []message.Field{{Name: "referer", Value: "https://user:secret@b.test/@page"}}
+		l.write(x, 0)
+		if line := string(l.pendingLines); strings.Contains(line, "secret") || !strings.Contains(line, `"https://***@b.test/@page"`) {
+			t.Errorf("%s: %s", format, line)
+		}
+		x.Request.Host, x.Request.Target = "a.test", "/logo@2x.png" // as in a hit
+		if n := testing.AllocsPerRun(10, func() { l.pendingLines = l.pendingLines[:0]; l.write(x, 0) }); n != 0 {
+			t.Errorf("%s: %v allocations", format, n)
+		}
+	}
+}
+
 func TestLogBufferGrowsWithTheMachine(t *testing.T) {
 	for _, tt := range []struct {
 		cores  int

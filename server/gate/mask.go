@@ -1,37 +1,51 @@
 package gate
 
-// mask.go keeps valid signed links out of the access log and the operator's views.
+// mask.go keeps passwords and valid signed links out of the access log and the operator's views.
 
 import (
 	"cmp"
 	"strings"
 
+	"edgecdn/internal/authority"
 	"edgecdn/internal/buffers"
 	"edgecdn/request/access/signedurl"
 	"edgecdn/request/route"
 )
 
-// LoggedTarget returns the request target with signatures masked, whether or not they were
+// LoggedHost returns the host with userinfo masked, which only a refused request can have.
+func (x *Exchange) LoggedHost() string {
+	if x.Request.Route != nil { // the host is valid
+		return x.Request.Host
+	}
+	return authority.Masked(x.Request.Host)
+}
+
+// LoggedTarget returns the request target with userinfo and signatures masked, whether or not they were
 // checked. The result is valid until the exchange ends.
 func (x *Exchange) LoggedTarget() string {
-	return x.maskSignatures(&x.maskedTarget, x.Request.Target)
+	return x.mask(&x.maskedTarget, x.Request.Target)
 }
 
 // LoggedReferer is LoggedTarget for the Referer header, which may name another of our hosts.
 func (x *Exchange) LoggedReferer() string {
 	referer, _ := x.Request.Field("referer")
-	return x.maskSignatures(&x.maskedReferer, referer)
+	return x.mask(&x.maskedReferer, referer)
 }
 
-func (x *Exchange) maskSignatures(buffer *[]byte, url string) string {
+func (x *Exchange) mask(buffer *[]byte, url string) string {
+	b := (*buffer)[:0]
+	if strings.Contains(url, "@") {
+		b = authority.AppendMasked(b, url)
+		*buffer, url = b, buffers.UnsafeString(b)
+	}
 	if !strings.Contains(url, "?") && strings.Count(url, "/") < 3 { // no room for a signature
 		return url
 	}
 	host, _ := splitURL(url, cmp.Or(x.Request.Host, x.Request.Authority)) // an early refusal has no Host
-	secrets, b := x.listener.secrets(host), (*buffer)[:0]
-	if secrets.MaskTokens {
+	secrets := x.listener.secrets(host[strings.LastIndexByte(host, '@')+1:])
+	if start := len(b); secrets.MaskTokens {
 		b = signedurl.AppendMaskedTokens(b, url)
-		url = buffers.UnsafeString(b)
+		url = buffers.UnsafeString(b[start:])
 	}
 	if start := len(b); len(secrets.Parameters) > 0 && strings.Contains(url, "?") {
 		b = signedurl.AppendMasked(b, url, secrets.Parameters)

@@ -46,7 +46,7 @@ type record struct {
 func (x *Exchange) record(took time.Duration) record {
 	r := record{
 		time: x.start, client: x.Request.Client, method: x.Request.Method, scheme: x.Request.Scheme,
-		host: x.Request.Host, target: x.LoggedTarget(), version: x.Version(), status: cmp.Or(x.Status, statusClientLeft),
+		host: x.LoggedHost(), target: x.LoggedTarget(), version: x.Version(), status: cmp.Or(x.Status, statusClientLeft),
 		bytes: x.BodyBytesWritten, duration: took, timeToFirstByte: x.TimeToFirstByte, outcome: &x.Request.Outcome, aborted: x.Aborted, refusalReason: x.RefusalReason,
 	}
 	if rt := x.Request.Route; rt != nil {

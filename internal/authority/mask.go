@@ -1,0 +1,54 @@
+package authority
+
+// mask.go keeps the user names and passwords in URLs out of logs.
+
+import "strings"
+
+// Masked is AppendMasked for a string. It allocates only if text contains "@".
+func Masked(text string) string {
+	if !strings.Contains(text, "@") {
+		return text
+	}
+	return string(AppendMasked(nil, text))
+}
+
+// AppendMasked appends text with "***" for the userinfo of each URL in it, and of an authority at its start. The user
+// name is hidden too, because it is often a token.
+func AppendMasked(b []byte, text string) []byte {
+	if rest, ok := strings.CutPrefix(text, "//"); ok && beginsWithPassword(rest) { // otherwise a path, as in "//a@2x.png"
+		b, text = append(b, "//"...), rest
+	}
+	delimiters, afterLastAt := `/?#" `, len(text)-strings.LastIndexByte(text, '@')-1
+	for isURL := false; len(text) > afterLastAt; isURL = true {
+		end := indexOrLength(text, delimiters)
+		at := strings.LastIndexByte(text[:end], '@')
+		if at < 0 && isURL && beginsWithPassword(text[:end]) { // it has an unescaped delimiter
+			at = strings.IndexByte(text, '@')
+		}
+		if at > 0 {
+			b, text = append(b, "***"...), text[at:]
+		}
+		before, rest, found := strings.Cut(text, "://")
+		if !found {
+			break
+		}
+		if strings.Contains(before, "?") {
+			delimiters = `/?#" &` // the next URL is a parameter's value
+		}
+		b, text = append(append(b, before...), "://"...), rest
+	}
+	return append(b, text...)
+}
+
+// beginsWithPassword reports whether the first segment of text has a colon that precedes no port.
+func beginsWithPassword(text string) bool {
+	name, port, _ := strings.Cut(text[:indexOrLength(text, "/?#")], ":")
+	return !strings.HasPrefix(name, "[") && strings.Trim(port, "0123456789") != ""
+}
+
+func indexOrLength(text, chars string) int {
+	if i := strings.IndexAny(text, chars); i >= 0 {
+		return i
+	}
+	return len(text)
+}

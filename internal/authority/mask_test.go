@@ -1,0 +1,41 @@
+package authority
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestUserinfoIsMasked(t *testing.T) {
+	for _, userinfo := range []string{"user:secret", ":secret", "token", "user:1234", "a@b.test:se@cret"} {
+		for _, text := range []string{
+			"https://***@a.test/", "FTP://***@[::1]:21", "***@a.test:443", "/in?next=http://***@a.test&from=b@c.test",
+			`purge http://***@a.test/a@b: "https://***@b.test" is invalid`,
+		} {
+			if got := Masked(strings.ReplaceAll(text, "***", userinfo)); got != text {
+				t.Errorf("%s: got %q, want %q", userinfo, got, text)
+			}
+		}
+	}
+	for text, want := range map[string]string{
+		"//user:secret@a.test/":        "//***@a.test/",
+		"https://user:a&b@a.test/":     "https://***@a.test/",
+		"https://user:a/b?c#d@a.test/": "https://***@a.test/",
+		"https://user:a b@a.test/":     "https://***@a.test/",
+	} {
+		if got := Masked(text); got != want {
+			t.Errorf("%s: got %q, want %q", text, got, want)
+		}
+	}
+}
+
+func TestOtherAtSignsAreKept(t *testing.T) {
+	for _, text := range []string{
+		"", "@", "/@scope/name", "//logo@2x.png", "/a//b:c@d", "https://a.test/@user", "https://a.test:8443/a:b@c",
+		"https://[::1]:8443/@user", "https://a.test?from=b@c.test", "https://a.test#b@c", "https://@a.test",
+		"/in?next=https://a.test&from=b@c.test", "purge tag a@b", "/@user?next=https://a.test:x",
+	} {
+		if got := Masked(text); got != text {
+			t.Errorf("got %q, want %q", got, text)
+		}
+	}
+}
