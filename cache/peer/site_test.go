@@ -22,6 +22,7 @@ import (
 	"go.uber.org/goleak"
 
 	"edgecdn/cache"
+	"edgecdn/cache/cachekey"
 	"edgecdn/cache/purged"
 	"edgecdn/cache/store"
 	"edgecdn/cluster"
@@ -326,6 +327,19 @@ func (n *testNode) expectResults(want string) {
 func (n *testNode) objectsOnDisk() int {
 	eventually(n.site.t, "copies are written", func() bool { return n.store.Stats().CopiesPending == 0 })
 	return int(n.store.Stats().Disk.Directories[0].Objects)
+}
+
+// expectMarkerOnDisk checks that the disk has the object under path's primary key.
+func (n *testNode) expectMarkerOnDisk() {
+	n.site.t.Helper()
+	key := n.store.Hasher().Key(string(cachekey.Append(nil, n.request("GET", path, nil))))
+	eventually(n.site.t, "the marker is in memory and on disk", func() bool {
+		found, _ := n.store.Peek(key)
+		for _, stored := range found {
+			stored.Close()
+		}
+		return len(found) == 2
+	})
 }
 
 func (s *site) purge(soft bool) {

@@ -90,7 +90,7 @@ func TestDirectWrites(t *testing.T) {
 				s.Close()
 				if test.size <= BodyMax {
 					c := <-b.copyQueue
-					if err := b.copyToDisk(c.object); err != nil {
+					if err := b.copyToDisk(c.object, false); err != nil {
 						t.Fatal(err)
 					}
 					b.endCopy(c)
@@ -129,7 +129,7 @@ func TestCopiesOfEvictedObjectsAreCounted(t *testing.T) {
 		if b.memory.index.find(c.object.key()) == nil {
 			evicted++
 		}
-		if err := b.copyToDisk(c.object); err != nil {
+		if err := b.copyToDisk(c.object, false); err != nil {
 			t.Fatal(err)
 		}
 		b.endCopy(c)

@@ -290,7 +290,7 @@ func TestCheckGuardsBothTiers(t *testing.T) {
 		t.Error("freshened:", err)
 	}
 	o := b.memory.index.find(b.Hasher().Key("a"))
-	if err := b.copyToDisk(o); err != nil || b.disk.touch(o.hash) {
+	if err := b.copyToDisk(o, false); err != nil || b.disk.touch(o.hash) {
 		t.Error("copied to disk:", err)
 	}
 	refused.Store(0)
