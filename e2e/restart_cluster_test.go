@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -114,6 +115,48 @@ func TestRestartInClusterFromAndToThePreviousRelease(t *testing.T) {
 				t.Errorf("to %s: %s gives response %s (%s), want %s from the cache", program, path, got.body, status, want)
 			}
 		}
+	}
+}
+
+// A restart neither makes a node ready that still lacks a published site, nor takes a ready one out of service.
+func TestRestartKeepsReadiness(t *testing.T) {
+	this := filepath.Join(binDir, "edge")
+	for name, from := range map[string]string{"from this release": this, "from the previous release": previousEdge(t)} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			nodes, files := startRestartablePair(t, countingOrigin(t), "publish: {bytes: 1MiB}\n")
+			n, other := nodes[0], nodes[1]
+			n.install(t, from)
+			for _, file := range files {
+				writeFile(t, file, strings.Replace(readText(t, file), "origin: web,", "origin: published,", 1))
+			}
+			n.restart(t)
+			otherPID := other.restart(t)
+			isReady := func() bool {
+				http.DefaultClient.CloseIdleConnections() // they would reach the old process
+				return wantOK(http.Get("http://"+n.admin+"/readyz")) == nil
+			}
+			eventually(t, "the node is ready", func() bool { return isReady() && n.phase(t) == "serving" })
+			noError(t, syscall.Kill(otherPID, syscall.SIGSTOP)) // a comparison of sites would wait for it
+			n.install(t, this)
+			if n.restart(t); !isReady() {
+				t.Error("a ready node is not ready after a restart")
+			}
+			noError(t, syscall.Kill(otherPID, syscall.SIGCONT))
+
+			n.killAll()
+			other.publish(t, 0, siteDir(t, "index.html", strings.Repeat("x", 2<<20)), "--without", n.name)
+			n.install(t, from)
+			n.process = startWithFiles(t, n.dir, n.inheritedFiles, n.program, n.args...) // start would wait for readiness
+			t.Cleanup(n.killAll)
+			eventually(t, "the node waits for room", func() bool {
+				return strings.Contains(n.statusText(t), "not ready: copying the published site") && n.phase(t) != "fenced"
+			})
+			n.install(t, this)
+			if n.restart(t); isReady() {
+				t.Error("the node is ready without its site")
+			}
+		})
 	}
 }
 

@@ -176,7 +176,7 @@ func (n *node) handOver(drainExtension context.Context, next handover.Identity) 
 			n.cluster.HandOver()
 		}
 	}
-	state.Copying = n.sitesNotReadyReason() != "" || n.copyingCertificates()
+	state.Copying = new(n.sitesNotReadyReason() != "" || n.copyingCertificates())
 	n.history.HandOver()
 	n.restarts.handedOver.Store(true)
 	n.cache.Retire(n.postInvalidation)
