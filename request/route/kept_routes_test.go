@@ -3,6 +3,8 @@ package route
 import (
 	"fmt"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"reflect"
 	"sync"
 	"testing"
@@ -113,5 +115,26 @@ func TestSettingsReachRoutesThatWereCompiledEarlier(t *testing.T) {
 	table.SetVersions(func(*Route) func(string) string { return func(string) string { return "v1" } })
 	if _, r := outcome(table, request); !r.ServesSite() {
 		t.Error("the route has no published site, want the host's")
+	}
+}
+
+func TestRoutesAreCompiledWithoutTheirFiles(t *testing.T) {
+	page := filepath.Join(t.TempDir(), "outage.html")
+	if err := os.WriteFile(page, []byte("back soon"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	hosts := hostsSharingRoutes(2, 2)
+	hosts[1].Fallback.Page = page
+	table := newTable(t, hosts...)
+	if err := os.Remove(page); err != nil {
+		t.Fatal(err)
+	}
+	for name, want := range map[string]string{"h0.test": "", "h1.test": "back soon"} {
+		request := get("/1/a")
+		request.Host = name
+		_, r := outcome(table, request)
+		if got, _ := r.OutagePage(503); got.Body != want {
+			t.Errorf("%s has the outage page %q, want %q", name, got.Body, want)
+		}
 	}
 }
