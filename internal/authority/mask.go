@@ -14,7 +14,11 @@ func Masked(text string) string {
 
 // AppendMasked appends text with "***" for the userinfo of each URL in it, and of an authority at its start. The user
 // name is hidden too, because it is often a token.
+//
+// A password may contain an unescaped delimiter, except in a request's path. In a query it ends with its parameter.
+// Otherwise a client could hide what it has requested.
 func AppendMasked(b []byte, text string) []byte {
+	inPath, inQuery := strings.HasPrefix(text, "/"), false
 	if rest, ok := strings.CutPrefix(text, "//"); ok && beginsWithPassword(rest) { // otherwise a path, as in "//a@2x.png"
 		b, text = append(b, "//"...), rest
 	}
@@ -22,8 +26,12 @@ func AppendMasked(b []byte, text string) []byte {
 	for isURL := false; len(text) > afterLastAt; isURL = true {
 		end := indexOrLength(text, delimiters)
 		at := strings.LastIndexByte(text[:end], '@')
-		if at < 0 && isURL && beginsWithPassword(text[:end]) { // it has an unescaped delimiter
-			at = strings.IndexByte(text, '@')
+		if at < 0 && isURL && !inPath && beginsWithPassword(text[:end]) { // it has an unescaped delimiter
+			if i := strings.IndexAny(text, "@&"); inQuery && text[i] == '&' {
+				b, text = append(b, text[:i]...), text[i:]
+			} else {
+				at = strings.IndexByte(text, '@')
+			}
 		}
 		if at > 0 {
 			b, text = append(b, "***"...), text[at:]
@@ -33,7 +41,7 @@ func AppendMasked(b []byte, text string) []byte {
 			break
 		}
 		if strings.Contains(before, "?") {
-			delimiters = `/?#" &` // the next URL is a parameter's value
+			delimiters, inPath, inQuery = `/?#" &`, false, true // the next URL is a parameter's value
 		}
 		b, text = append(append(b, before...), "://"...), rest
 	}
