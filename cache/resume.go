@@ -53,6 +53,21 @@ func (f *fill) makeResumable(ctx context.Context, resp *proxy.Response) {
 	resp.Body = &resumableBody{ReadCloser: withoutResume(resp.Body), unreadSpan: at, resume: resume}
 }
 
+// makeResumableInOverflow is makeResumable for a body that is being stored. Such a body waits for its clients only
+// once the store has refused the rest.
+func (f *fill) makeResumableInOverflow(resp *proxy.Response) {
+	f.makeResumable(f.ctx, resp)
+	if b, ok := resp.Body.(*resumableBody); ok {
+		resume := b.resume
+		b.resume = func(rest policy.Span) io.ReadCloser {
+			if !f.body.inOverflow {
+				return nil
+			}
+			return resume(rest)
+		}
+	}
+}
+
 // withoutResume undoes makeResumable.
 func withoutResume(body io.ReadCloser) io.ReadCloser {
 	if b, ok := body.(*resumableBody); ok {

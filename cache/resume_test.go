@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"io"
 	"net/http"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"edgecdn/cache/store"
 	"edgecdn/request/route"
 )
 
@@ -92,6 +94,67 @@ func TestDownloadWithoutRoomIsResumedWithItsOwnVersion(t *testing.T) {
 		if !w.aborted || !bytes.HasPrefix(want, w.body.Bytes()) {
 			t.Errorf("got %d bytes, aborted: %v; want an aborted part of the first version", w.body.Len(), w.aborted)
 		}
+	})
+}
+
+// fillingStore runs out of space in the middle of each body.
+type fillingStore struct{ Store }
+
+func (s fillingStore) Create(key store.Key, meta store.Meta) (store.Writer, error) {
+	w, err := s.Store.Create(key, meta)
+	return &fillingWriter{Writer: w, room: largeFileBytes / 16}, err
+}
+
+type fillingWriter struct {
+	store.Writer
+	room int
+}
+
+func (w *fillingWriter) Write(p []byte) (int, error) {
+	if w.room -= len(p); w.room < 0 {
+		return 0, syscall.ENOSPC
+	}
+	return w.Writer.Write(p)
+}
+
+func TestDownloadIsResumedAfterTheDiskHasFilled(t *testing.T) {
+	for name, later := range map[string]*rangeOrigin{
+		"same version": {size: largeFileBytes, etag: `"1"`},
+		"new version":  {size: largeFileBytes, etag: `"2"`, seed: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b := newFixture(t, route.Host{}, true)
+				b.cache.store = fillingStore{b.cache.store}
+				b.setOrigin(impatient(func(r *http.Request) (*http.Response, error) {
+					b.setOrigin(impatient(later.respond))
+					return (&rangeOrigin{size: largeFileBytes, etag: `"1"`}).respond(r)
+				}))
+				w := slowClient()
+				b.serve(t.Context(), w, b.request("GET", "/a"))
+				got, want := w.body.Bytes(), patternBytes(0, largeFileBytes, 0)
+				whole := later.seed == 0
+				if w.aborted == whole || bytes.Equal(got, want) != whole || !bytes.HasPrefix(want, got) {
+					t.Errorf("got %d bytes, aborted: %v; want only the first version, whole: %v", len(got), w.aborted, whole)
+				}
+			})
+		})
+	}
+}
+
+// A stored body does not wait for its clients, so they are not why the origin has aborted it.
+func TestBodyThatIsBeingStoredIsNotResumed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newFixture(t, route.Host{}, true)
+		b.setOrigin(func(r *http.Request) (*http.Response, error) {
+			resp, err := (&rangeOrigin{size: largeFileBytes, etag: `"1"`}).respond(r)
+			resp.Body = io.NopCloser(io.MultiReader(io.LimitReader(resp.Body, largeFileBytes/2), errReader{}))
+			return resp, err
+		})
+		if w := b.do(t.Context(), b.request("GET", "/a")); !w.aborted {
+			t.Errorf("got %d bytes, want an aborted response", w.body.Len())
+		}
+		b.wantOriginRequests(1)
 	})
 }
 
