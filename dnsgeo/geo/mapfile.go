@@ -59,22 +59,20 @@ func parseMap(text, path string) (*cidrMap, error) {
 		if strings.Join(fields, "") == "" || len(all) == 0 && strings.HasPrefix(line, "sep=") { // an empty row, or a spreadsheet's "sep=" line
 			continue
 		}
-		networks, rest := parseNetworks(fields[min(columns.network, len(fields)):])
+		networks, rest := parseNetworks(columns.fromNetwork(fields))
 		if networks == nil && columns.separator == 0 && len(all) == 0 {
-			var ok bool
-			columns, ok = parseHeader(line)
-			if !ok {
-				err := fmt.Errorf("%q is not %s, or %s", line, entrySyntax, headerSyntax)
+			var err error
+			if columns, err = parseHeader(line); err != nil {
 				return nil, textfile.ErrorAt(path, number, err)
 			}
 			continue
 		}
 		location := locationText(rest)
 		if columns.separator != 0 {
-			location = columns.location(fields)
+			location = columns.location(line, fields)
 		}
 		if networks == nil || location == "" {
-			return nil, textfile.ErrorAt(path, number, fmt.Errorf("%q is not %s", line, entrySyntax))
+			return nil, textfile.ErrorAt(path, number, fmt.Errorf("%q is not %s", line, columns.rowSyntax()))
 		}
 		value, err := m.internValue(index, location)
 		if err != nil {
@@ -221,8 +219,8 @@ type headerRow struct {
 	network, site, latitude, longitude int // -1 if the column is missing
 }
 
-// parseHeader parses a row of column names. It reports whether the row is a usable header.
-func parseHeader(line string) (headerRow, bool) {
+// parseHeader parses a row of column names.
+func parseHeader(line string) (headerRow, error) {
 	fields, separator := splitFields(line, 0)
 	// With single tabs, as a spreadsheet saves them, a cell may have spaces or be empty. Several align columns.
 	if separator == ' ' && strings.Contains(line, "\t") && !strings.Contains(line, "\t\t") {
@@ -235,7 +233,44 @@ func parseHeader(line string) (headerRow, bool) {
 	// 0.11 reads the PoP from these columns, so coordinates must not silently replace them. 0.13 can drop this.
 	misnamedSite := max(column("pop"), column("location"), column("datacenter")) >= 0
 	hasPoint := h.latitude >= 0 && h.longitude >= 0 && !misnamedSite
-	return h, h.network >= 0 && (h.site >= 0 || hasPoint)
+	if h.network < 0 || h.site < 0 && !hasPoint {
+		return h, fmt.Errorf("%q is not %s, or %s", line, entrySyntax, headerSyntax)
+	}
+	for i, field := range fields {
+		if name, ok := formerColumnNames[strings.ToLower(field)]; ok && i < column(name) {
+			return h, fmt.Errorf("the columns %q and %q can mean the same: rename the one to ignore", field, name)
+		}
+	}
+	return h, nil
+}
+
+// formerColumnNames are the other names that 0.11 accepts for a column. It reads the first column with any of the
+// names, so a later one must not silently replace that. 0.13 can drop this.
+var formerColumnNames = map[string]string{
+	"cidr": "network", "prefix": "network", "subnet": "network", "range": "network", "start": "network",
+	"from": "network", "pop": "site", "location": "site", "datacenter": "site",
+	"lat": "latitude", "lon": "longitude", "lng": "longitude", "long": "longitude",
+}
+
+// fromNetwork returns the fields of a row from its network on. Below a header, a range or a netmask may share a cell.
+func (h *headerRow) fromNetwork(fields []string) []string {
+	fields = fields[min(h.network, len(fields)):]
+	if h.separator == 0 || len(fields) == 0 || !strings.Contains(fields[0], " ") {
+		return fields
+	}
+	words := strings.Fields(fields[0])
+	if _, rest := parseNetworks(words); len(rest) > 0 {
+		return fields
+	}
+	return append(words, fields[1:]...)
+}
+
+// rowSyntax says what a row must look like.
+func (h *headerRow) rowSyntax() string {
+	if h.separator == '\t' {
+		return "a network and a location in the header's columns, with one tab between columns"
+	}
+	return entrySyntax
 }
 
 // separatorFor returns the separator of a row. Below a header with tabs, a row that was typed or aligned
@@ -249,9 +284,14 @@ func (h *headerRow) separatorFor(line string) byte {
 }
 
 // location returns the PoP name or "latitude,longitude" of a row, or "" if it has neither.
-func (h *headerRow) location(fields []string) string {
+func (h *headerRow) location(line string, fields []string) string {
 	if h.site >= 0 && h.site < len(fields) && fields[h.site] != "" {
-		return fields[h.site]
+		site := fields[h.site]
+		quoted := strings.Contains(line, `"`+site+`"`) || strings.Contains(line, "'"+site+"'")
+		if h.separator == '\t' && !quoted && strings.ContainsAny(site, " ;") && !strings.Contains(site, ",") {
+			return "" // a remark or another column follows the PoP without a tab
+		}
+		return site
 	}
 	if h.latitude >= 0 && h.longitude >= 0 && max(h.latitude, h.longitude) < len(fields) {
 		return withDecimalPoint(fields[h.latitude]) + "," + withDecimalPoint(fields[h.longitude])

@@ -60,7 +60,7 @@ func TestMapFileSyntax(t *testing.T) {
 		"a heading":                 "network,country,site\n198.51.100.0/24,JP,nrt",
 		"a heading with a point":    "Network;City;Latitude;Longitude\n198.51.100.0/24;Tokyo;35,8;140,4",
 		"columns in another order":  "note,site,network\nNew York,nrt,198.51.100.0/24",
-		"a location and a site":     "network,location,site\n198.51.100.0/24,Tokyo,nrt",
+		"a location and a site":     "network,site,location\n198.51.100.0/24,nrt,Tokyo",
 		"a heading with a range":    "network,last,site\n198.51.100.0,198.51.100.255,nrt",
 		"rows without anything":     "sep=;\n;;\nnetwork;site;note\n198.51.100.0/24;nrt;\n;;",
 		"a remark without a space":  "198.51.100.0/24 nrt#Tokyo",
@@ -119,6 +119,42 @@ func TestMapFileRefusesOtherColumnNames(t *testing.T) {
 	}
 }
 
+// 0.11 reads the earlier of these columns.
+func TestMapFileRefusesTwoNamesForAColumn(t *testing.T) {
+	for header, want := range map[string]string{
+		"network,PoP,site":                   `"PoP" and "site"`,
+		"network,location,site":              `"location" and "site"`,
+		"cidr,network,site":                  `"cidr" and "network"`,
+		"network,lat,lon,latitude,longitude": `"lat" and "latitude"`,
+	} {
+		_, err := parseMap(header+"\n", "map")
+		if !strings.HasPrefix(fmt.Sprint(err), "map:1: the columns "+want) {
+			t.Errorf("%s: got %v, want an error about %s", header, err, want)
+		}
+	}
+}
+
+func TestMapFileRowsBelowAHeader(t *testing.T) {
+	for _, separator := range []string{"\t", ",", ";"} {
+		for _, network := range []string{"198.51.100.0 - 198.51.100.255", "198.51.100.0 255.255.255.0"} {
+			text := strings.ReplaceAll("network|country|site\n"+network+"|JP|nrt", "|", separator)
+			m, err := parseMap(text, "map")
+			if err != nil {
+				t.Fatal(err)
+			}
+			if location, _ := m.Locate(netip.MustParseAddr("198.51.100.7")); location.Site != "nrt" {
+				t.Errorf("%q: got %q, want nrt", text, location.Site)
+			}
+		}
+	}
+	for _, row := range []string{"\tnrt Tokyo office", "\tnrt;", " nrt\tJP", "\t\tnrt"} {
+		_, err := parseMap("network\tsite\tnote\n198.51.100.0/24"+row, "map")
+		if got := fmt.Sprint(err); !strings.HasPrefix(got, "map:2: ") || !strings.Contains(got, "one tab between") {
+			t.Errorf("%q: got %v, want an error about tabs in line 2", row, err)
+		}
+	}
+}
+
 func TestMapFileColumnsAreNotMisread(t *testing.T) {
 	const network = "198.51.100.0/24"
 	for text, want := range map[string]string{ // want is the PoP, the point, or the start of the error
@@ -127,6 +163,7 @@ func TestMapFileColumnsAreNotMisread(t *testing.T) {
 		"network\tcity\tsite\tnote\nNET\t\tiad\toffice":             "iad",
 		"network\t\tcity\tsite\nNET\tBoston\t\tiad":                 "iad",
 		"network\tcity\tsite\nNET Boston iad":                       "iad",
+		"network\tsite\nNET\t\"New York\"":                          "New York",
 		"network\tsite\nNET\t\tiad":                                 "iad",
 		"network\tcity\tlatitude\tlongitude\nNET\tLe Mans\t48\t0,2": "{48 0.2}",
 		"network,latitude,longitude\nNET,\"35,8\",140":              "{35.8 140}",
