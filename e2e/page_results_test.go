@@ -146,4 +146,10 @@ func (p *pageTab) testStoppedNode() {
 	p.openScreen("now")
 	p.awaitText("#problems", `Node b was stopped on \w+ \d+ at \d\d:\d\d, \d+ s ago`)
 	p.await("document.title === 'edge'")
+	p.openScreen("url?url=http://www.example.com/other")
+	p.awaitText("#explanation tbody", `b\s+unknown: stopped`)
+	p.openScreen("history?range=3h")
+	p.awaitText("#past", "Node b is not included: stopped")
+	p.openScreen("requests")
+	p.awaitText("#tail-note", "b: stopped")
 }
