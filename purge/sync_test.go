@@ -289,6 +289,13 @@ func runMaintenance(t *testing.T, seed uint64) *sim {
 	return s
 }
 
+// A node has returned, and is catching up with one peer. Another has not noticed, and confirms a purge without it.
+func TestPurgeWhileAnUnnoticedNodeCatchesUp(t *testing.T) {
+	if s := runMaintenance(t, 491789604); s.failure != "" {
+		t.Errorf("%s; want the purge to reach that node later, and no other to serve the old content", s.failure)
+	}
+}
+
 func TestSimulationOfMaintenance(t *testing.T) {
 	fixed := uint64(100)
 	if testing.Short() {
