@@ -21,6 +21,15 @@ import (
 // edit replaces text in the site's configuration, and reloads it.
 func (s *ruleSite) edit(from, to string) {
 	s.t.Helper()
+	s.save(from, to)
+	if err := s.reload(s.t.Context()); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+// save replaces text in the site's configuration file, which the node then reloads by itself.
+func (s *ruleSite) save(from, to string) {
+	s.t.Helper()
 	file := filepath.Join(s.dir, "edge.yaml")
 	text, err := os.ReadFile(file)
 	if err != nil || !bytes.Contains(text, []byte(from)) {
@@ -28,9 +37,6 @@ func (s *ruleSite) edit(from, to string) {
 	}
 	s.writeFiles("next.yaml=" + strings.ReplaceAll(string(text), from, to))
 	if err := os.Rename(filepath.Join(s.dir, "next.yaml"), file); err != nil {
-		s.t.Fatal(err)
-	}
-	if err := s.reload(s.t.Context()); err != nil {
 		s.t.Fatal(err)
 	}
 }

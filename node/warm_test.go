@@ -121,7 +121,9 @@ func TestWarmNodeEqualsAFreshOne(t *testing.T) {
 		_, earlier[row] = warm.observe(row)
 	}
 	old := warm.reloader.Current()
-	warm.edit(before, after)
+	// After edit, the node would reload again, and store nothing that is purged and fetched meanwhile.
+	warm.save(before, after)
+	warm.await("the saved file is active", func() bool { return warm.reloader.Status().Reloads == 1 })
 	advised := old.HostsToPurge(warm.reloader.Current())
 	for row, tt := range warmCases {
 		name := fmt.Sprintf("%s from {%s} to {%s}", tt.key, tt.before, tt.after)
