@@ -121,7 +121,7 @@ func TestWarmNodeEqualsAFreshOne(t *testing.T) {
 		_, earlier[row] = warm.observe(row)
 	}
 	old := warm.reloader.Current()
-	// After edit, the node would reload again, and store nothing that is purged and fetched meanwhile.
+	// edit would cause a second, automatic reload. During that, a response to a purged URL is not stored.
 	warm.save(before, after)
 	warm.await("the saved file is active", func() bool { return warm.reloader.Status().Reloads == 1 })
 	advised := old.HostsToPurge(warm.reloader.Current())
