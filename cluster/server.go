@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"io"
 	"log/slog"
+	"math"
 	"net"
 	"net/http"
 	"sync"
@@ -38,6 +39,8 @@ func (s *Server) Serve(ctx context.Context, handler http.Handler) {
 		ReadTimeout: serverIdleTimeout, IdleTimeout: serverIdleTimeout, WriteTimeout: s.protocol.WriteTimeout,
 		ErrorLog:    slog.NewLogLogger(s.log.Handler(), slog.LevelError),
 		BaseContext: func(net.Listener) context.Context { return ctx },
+		// A shared fetch carries each of the visitor's headers, whose number the calling node has checked.
+		MaxHeaderValueCount: math.MaxInt,
 		ConnState: func(_ net.Conn, state http.ConnState) {
 			switch state {
 			case http.StateNew:
@@ -47,7 +50,6 @@ func (s *Server) Serve(ctx context.Context, handler http.Handler) {
 			}
 		},
 	}
-	limitHeadersOnlyBySize(server)
 	defer context.AfterFunc(ctx, func() { _ = s.listener.Close() })()
 	_ = server.Serve(s.listener) // fails only when the listener is closed
 	// After a handover, calls in flight finish and callers reconnect to the new process.
