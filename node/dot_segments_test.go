@@ -85,7 +85,7 @@ hosts:
 
 	// A purge keeps the dots, because the host may have stored that spelling before it had a route.
 	const url = "http://link.test/./apt/a"
-	if got := s.withoutToken(url + query("link.test/apt/a")); got != url {
+	if got := s.routes.withoutToken(url + query("link.test/apt/a")); got != url {
 		t.Errorf("a purge of a signed link names %q, want %q", got, url)
 	}
 }

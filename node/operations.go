@@ -40,7 +40,7 @@ func (n *node) operationsForAdmin() *admin.Operations {
 		return nil
 	}
 	return &admin.Operations{Measures: n.measures, TestWebhook: n.notifier.Test, Serves: func(host string) bool {
-		_, err := n.matchRoute(host, "/")
+		_, err := n.routes.match(host, "/")
 		return !errors.Is(err, route.ErrNoHost)
 	}}
 }

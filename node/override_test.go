@@ -117,7 +117,7 @@ hosts:
 		text += fmt.Sprintf("      - {when: {query: [p%d]}, response: {set: {X-Rule: r%[1]d}}}\n", i)
 	}
 	s := startRuleSite(t, text+"      - {when: {methods: [PUT]}, respond: {status: 403}}")
-	matched, err := s.matchRoute("a.test", "/post")
+	matched, err := s.routes.match("a.test", "/post")
 	if err != nil {
 		t.Fatal(err)
 	}

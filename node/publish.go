@@ -19,7 +19,11 @@ import (
 
 // openSites reads the published sites. The cluster is open but does not run yet.
 func (n *node) openSites(cfg *config.Config) (err error) {
-	self := publish.Node{Name: cfg.Node, Dir: filepath.Join(cfg.Data, "publish"), Host: n.hostOf, IsPreview: n.isPreview, ReadinessChanged: n.announcePhase, AwaitPredecessors: n.awaitPredecessors}
+	self := publish.Node{
+		Name: cfg.Node, Dir: filepath.Join(cfg.Data, "publish"),
+		Host: n.routes.hostOf, IsPreview: n.routes.isPreview,
+		ReadinessChanged: n.announcePhase, AwaitPredecessors: n.awaitPredecessors,
+	}
 	self.Writes = &n.dataWrites
 	self.PreviousHosts = n.keyRules.previousHosts
 	self.Draining = func() bool { return n.state.phaseName() == phaseDraining.String() }
@@ -35,7 +39,7 @@ func (n *node) openSites(cfg *config.Config) (err error) {
 		return err
 	}
 	n.origin.ServePublished(n.sites)
-	n.applySites(cfg, n.routeTable.Load())
+	n.applySites(cfg, n.routes.current())
 	return nil
 }
 
@@ -61,19 +65,6 @@ func (n *node) applySites(cfg *config.Config, table *route.Table) {
 		}
 		return func(string) string { return version() }
 	})
-}
-
-func (n *node) isPreview(name string) bool {
-	r, _ := n.matchRoute(name, "*")
-	return r != nil && r.Preview
-}
-
-// hostOf returns the first name of the configured host that serves a name, or "".
-func (n *node) hostOf(name string) string {
-	if r, _ := n.matchRoute(strings.ToLower(name), "*"); r != nil { // r is set even if only some paths have an origin
-		return r.Host
-	}
-	return ""
 }
 
 // sitesForAdmin returns nil while the node starts, and on a DNS-only node.

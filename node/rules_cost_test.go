@@ -45,7 +45,7 @@ hosts:
 // request to the encoded response header, as the HTTP/1.1 engine does.
 func forEachHitCase(t testing.TB, do func(name string, hit func())) {
 	s := startRuleSite(t, hitCostConfig)
-	hooks := gate.Hooks{Match: s.matchRoute, Access: s.access.Check, Measures: s.measures.Apply, Credentials: s.access, Secrets: s.hostSecrets, Lookup: s.cache.Lookup, Handler: s.cache}
+	hooks := gate.Hooks{Match: s.routes.match, Access: s.access.Check, Measures: s.measures.Apply, Credentials: s.access, Secrets: s.routes.secrets, Lookup: s.cache.Lookup, Handler: s.cache}
 	listener := &gate.Listener{Gate: wiretest.Gate(t, hooks, gate.Limits{}, t.Output()), Scheme: "http"}
 	client := netip.MustParseAddrPort("192.0.2.7:1")
 	const page, image, cookies = "/2024/05/a-title/", "/wp-content/uploads/2024/05/picture.jpg", "_ga=GA1.2.3; _gid=GA1.2.4; consent=yes; theme=dark"

@@ -43,7 +43,7 @@ hosts:
   - {names: [c.test], origin: web, access: {signed: {secrets: [k], signature: path}}}
   - {names: [b.test], origin: web}`)
 	var logged string
-	hooks := gate.Hooks{Match: s.matchRoute, Access: s.access.Check, Credentials: s.access, Secrets: s.hostSecrets, Lookup: s.cache.Lookup, Handler: s.cache}
+	hooks := gate.Hooks{Match: s.routes.match, Access: s.access.Check, Credentials: s.access, Secrets: s.routes.secrets, Lookup: s.cache.Lookup, Handler: s.cache}
 	hooks.Observe = func(x *gate.Exchange, _ time.Time, _ time.Duration) {
 		logged = x.LoggedTarget() + " " + x.LoggedReferer()
 	}

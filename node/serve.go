@@ -60,7 +60,7 @@ func (n *node) serve(ctx context.Context, cfg *config.Config, file string, hangu
 // run serves until ctx ends or a new process takes over, and then drains.
 func (n *node) run(ctx context.Context, cfg *config.Config, hangups <-chan os.Signal) error {
 	n.restoreState()
-	n.sites.SetRestrictions(func(name string) string { return n.routeTable.Load().Restrictions(name) })
+	n.sites.SetRestrictions(func(name string) string { return n.routes.current().Restrictions(name) })
 	n.beginRejoining()
 	t := n.tasks
 	t.requestTasks.start(n.store.Run, n.view.Run, n.origin.Run, n.streams.Run, n.runPeers, n.watchLimits, n.guardMemory,
