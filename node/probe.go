@@ -15,10 +15,10 @@ import (
 const probeBytesMax = 1 << 20
 
 // probe routes a request and sends it to its origin, bypassing the store and the other nodes.
-func (n *node) probe(ctx context.Context, q view.ParsedQuery, client netip.Addr) admin.Probe {
-	scheme, local := n.listenerFor(q.Scheme, q.Authority)
+func (ex explainer) probe(ctx context.Context, q view.ParsedQuery, client netip.Addr) admin.Probe {
+	scheme, local := ex.listenerFor(q.Scheme, q.Authority)
 	client = cmp.Or(client.Unmap(), netip.AddrFrom4([4]byte{127, 0, 0, 1}))
-	x := n.server.Preview(&message.Request{
+	x := ex.server.Preview(&message.Request{
 		Method: q.Method, Scheme: scheme, Authority: q.Authority, Target: q.Target, Fields: q.Fields,
 		Client: netip.AddrPortFrom(client, 0), Local: local, Proto: message.HTTP1, IgnoresMeasures: true,
 	})
@@ -26,7 +26,7 @@ func (n *node) probe(ctx context.Context, q view.ParsedQuery, client netip.Addr)
 		return admin.Probe{Status: x.Status, Detail: replyReason(x)}
 	}
 	result := admin.Probe{Detail: "origin " + x.Request.Route.Origin}
-	resp, err := n.cache.FetchUncached(ctx, &x.Request)
+	resp, err := ex.cache.FetchUncached(ctx, &x.Request)
 	if err == nil {
 		defer resp.Body.Close()
 		result.Status = resp.StatusCode
