@@ -21,7 +21,7 @@ func TestNodeAtItsHandshakeRateSaysThatItIsOverloaded(t *testing.T) {
 	_, https := n.server.Addresses()
 	probe := cluster.Probe{OK: true}
 	for i := 0; i < 100 && !strings.HasSuffix(probe.Name, overloadedProbeSuffix); i++ {
-		probe = n.probeH3Listener(t.Context(), https[0], "localhost")
+		probe = n.selfProber().probeH3Listener(t.Context(), https[0], "localhost")
 	}
 	member := &cluster.Member{
 		PublicAddresses: n.reloader.Current().Cluster.Speaks,

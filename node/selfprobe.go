@@ -8,6 +8,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/http"
 	"slices"
@@ -20,7 +21,10 @@ import (
 	"github.com/quic-go/quic-go/http3"
 
 	"edgecdn/cluster"
+	"edgecdn/config"
+	"edgecdn/internal/listen"
 	"edgecdn/request/route"
+	"edgecdn/server"
 	"edgecdn/server/gate"
 )
 
@@ -41,6 +45,24 @@ type selfProbes struct {
 	lastResults atomic.Pointer[[]cluster.Probe]
 }
 
+// selfProber connects to the node's listeners as a client would, and alone writes the results. What follows from a
+// failed probe does not belong here: each node decides that from the heartbeats.
+type selfProber struct {
+	server   *server.Server
+	sockets  *listen.Sockets
+	reloader *config.Reloader
+	state    *state
+	results  *selfProbes
+	log      *slog.Logger
+}
+
+func (n *node) selfProber() selfProber {
+	return selfProber{
+		server: n.server, sockets: &n.restarts.sockets, reloader: n.reloader, state: &n.state,
+		results: &n.selfProbes, log: n.log,
+	}
+}
+
 // lastSucceeded reports whether the named probe succeeded last time, or has not run yet.
 func (s *selfProbes) lastSucceeded(name string) bool {
 	if last := s.lastResults.Load(); last != nil {
@@ -49,16 +71,13 @@ func (s *selfProbes) lastSucceeded(name string) bool {
 	return true
 }
 
-// probeSelf periodically connects to this node's listeners as a client would, until ctx ends.
-func (n *node) probeSelf(ctx context.Context) error {
-	if n.cluster == nil {
-		return nil
-	}
+// run probes the listeners periodically, until ctx ends.
+func (p selfProber) run(ctx context.Context) error {
 	tick := time.NewTicker(selfProbeInterval)
 	defer tick.Stop()
 	for {
-		probes := n.probeListeners(ctx)
-		n.selfProbes.lastResults.Store(&probes)
+		probes := p.probeListeners(ctx)
+		p.results.lastResults.Store(&probes)
 		select {
 		case <-ctx.Done():
 			return nil
@@ -68,9 +87,9 @@ func (n *node) probeSelf(ctx context.Context) error {
 }
 
 // probeListeners probes each listener once, one after the other.
-func (n *node) probeListeners(ctx context.Context) (probes []cluster.Probe) {
-	http, https := n.server.Addresses()
-	cfg := n.reloader.Current()
+func (p selfProber) probeListeners(ctx context.Context) (probes []cluster.Probe) {
+	http, https := p.server.Addresses()
+	cfg := p.reloader.Current()
 	for i, address := range append(append([]string(nil), http...), https...) {
 		network, name := "tcp", "http "+address
 		if i >= len(http) {
@@ -79,9 +98,9 @@ func (n *node) probeListeners(ctx context.Context) (probes []cluster.Probe) {
 		if path, ok := strings.CutPrefix(address, "unix:"); ok {
 			network, address = "unix", path
 		}
-		probes = append(probes, cluster.Probe{Name: name, OK: n.acceptsConnection(ctx, network, dialAddress(address))})
+		probes = append(probes, cluster.Probe{Name: name, OK: p.acceptsConnection(ctx, network, dialAddress(address))})
 		if i >= len(http) && network == "tcp" && *cfg.Server.HTTP3 {
-			probes = append(probes, n.probeH3Listener(ctx, address, probeServerName(cfg.Hosts)))
+			probes = append(probes, p.probeH3Listener(ctx, address, probeServerName(cfg.Hosts)))
 		}
 	}
 	return probes
@@ -89,35 +108,35 @@ func (n *node) probeListeners(ctx context.Context) (probes []cluster.Probe) {
 
 // probeH3Listener probes a listener's HTTP/3, and logs a new failure. An overloaded node sends few of its
 // refusals, so only its counters tell them from a broken listener.
-func (n *node) probeH3Listener(ctx context.Context, address, serverName string) cluster.Probe {
-	refusals := n.overloadRefusals()
-	err := probeH3(ctx, dialAddress(address), serverName, n.server.SelfProbeAgent())
+func (p selfProber) probeH3Listener(ctx context.Context, address, serverName string) cluster.Probe {
+	refusals := p.overloadRefusals()
+	err := probeH3(ctx, dialAddress(address), serverName, p.server.SelfProbeAgent())
 	probe := cluster.Probe{Name: "h3 " + address, OK: err == nil}
 	if probe.OK {
 		return probe
 	}
 	warning := "HTTP/3 self-check failed: DNS advertises only HTTP/2 for this node"
-	if n.overloadRefusals() > refusals {
+	if p.overloadRefusals() > refusals {
 		probe.Name += overloadedProbeSuffix
 		warning = "this node is overloaded and refuses HTTP/3: DNS advertises only HTTP/2 for it"
 	}
-	if n.state.currentPhase() == phaseServing && n.selfProbes.lastSucceeded(probe.Name) {
-		n.log.Warn(warning, "listener", address, "err", err)
+	if p.state.currentPhase() == phaseServing && p.results.lastSucceeded(probe.Name) {
+		p.log.Warn(warning, "listener", address, "err", err)
 	}
 	return probe
 }
 
 // overloadRefusals counts the handshakes that were refused because the node was full.
-func (n *node) overloadRefusals() uint64 {
-	refused := &n.server.Stats().Gate.ConnectionsRefused
+func (p selfProber) overloadRefusals() uint64 {
+	refused := &p.server.Stats().Gate.ConnectionsRefused
 	return refused[gate.Overloaded].Load() + refused[gate.TooManyHandshakesPerSecond].Load() +
 		refused[gate.UplinkFull].Load()
 }
 
 // acceptsConnection reports whether a listener accepts a connection. A reset counts as success: the
 // listener is at a limit but still serves other clients, so the node must stay in DNS.
-func (n *node) acceptsConnection(ctx context.Context, network, address string) bool {
-	c, err := n.restarts.sockets.Dialer(&net.Dialer{Timeout: selfDialTimeout})(ctx, network, address)
+func (p selfProber) acceptsConnection(ctx context.Context, network, address string) bool {
+	c, err := p.sockets.Dialer(&net.Dialer{Timeout: selfDialTimeout})(ctx, network, address)
 	if err == nil {
 		c.Close()
 	}

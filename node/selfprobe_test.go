@@ -97,11 +97,11 @@ func TestListenerAtALimitPassesTheSelfProbe(t *testing.T) {
 		}
 	}()
 	for i := range 500 {
-		if !new(node).acceptsConnection(t.Context(), "tcp", ln.Addr().String()) {
+		if !new(node).selfProber().acceptsConnection(t.Context(), "tcp", ln.Addr().String()) {
 			t.Fatalf("probe %d failed", i)
 		}
 	}
-	if new(node).acceptsConnection(t.Context(), "unix", t.TempDir()+"/missing") {
+	if new(node).selfProber().acceptsConnection(t.Context(), "unix", t.TempDir()+"/missing") {
 		t.Error("a missing listener passed")
 	}
 }

@@ -65,7 +65,10 @@ func (n *node) run(ctx context.Context, cfg *config.Config, hangups <-chan os.Si
 	t := n.tasks
 	t.requestTasks.start(n.store.Run, n.view.Run, n.origin.Run, n.streams.Run, n.runPeers, n.watchLimits, n.guardMemory,
 		memory.ReleaseAfterBursts)
-	t.cluster.start(n.cache.Purges().Run, n.purges.Run, n.invalidations.Run, n.replicator.Run, n.runCluster, n.serveView, n.probeSelf)
+	t.cluster.start(n.cache.Purges().Run, n.purges.Run, n.invalidations.Run, n.replicator.Run, n.runCluster, n.serveView)
+	if n.cluster != nil {
+		t.cluster.start(n.selfProber().run)
+	}
 	t.stateWriters.start(n.sites.Run, n.certs.Run, n.preloader.Run, n.receiveInvalidations)
 	t.requestTasks.start(n.history.Run, n.watchCoverage)
 	t.cluster.start(n.history.WatchProblems, n.serveHistory, n.checkPublicAddresses)
