@@ -40,7 +40,7 @@ func TestWhichResponsesAreCompressed(t *testing.T) {
 	for size, want := range map[int64]bool{-1: true, 0: false, least - 1: false, least: true, compress.BodyMax: true, compress.BodyMax + 1: false} {
 		check(t, received(compressing, 200, page).FullResponse(compressing, 200, size, false).Negotiable(), want, "%d bytes with a length", size)
 		c, a := negotiated("accept-encoding: gzip", compressible(page), size)
-		check(t, c.WantsCompressed(a), want, "%d bytes without a length", size)
+		check(t, c.WantsCopy(a), want, "%d bytes without a length", size)
 	}
 	for name, p := range map[string]*policy.Response{
 		"an image":               compressible("content-type: image/png"),
@@ -52,7 +52,7 @@ func TestWhichResponsesAreCompressed(t *testing.T) {
 	} {
 		check(t, p.Negotiable() || p.Salt() != "", false, "%s may be recoded", name)
 		c, a := negotiated("accept-encoding: gzip", p, -1)
-		check(t, c.WantsCompressed(a), false, "%s is compressed", name)
+		check(t, c.WantsCopy(a), false, "%s is compressed", name)
 	}
 }
 
@@ -65,7 +65,7 @@ func TestWhichRequestsGetAnotherCoding(t *testing.T) {
 		gzip + "range: bytes=1-|if-range: @-9": {true, false}, // a date does not identify the coding
 	} {
 		c, a := negotiated(text, compressible(page+"last-modified: @-9|date: @0"), 5000)
-		check(t, c.WantsCompressed(a), want.compressed, "compressed for %q", text)
+		check(t, c.WantsCopy(a), want.compressed, "compressed for %q", text)
 		c, _ = negotiated(text, stored("content-encoding: gzip"), 5000)
 		check(t, c.Decompress, want.decompressed, "decompressed for %q", text)
 	}
