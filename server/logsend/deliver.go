@@ -152,7 +152,7 @@ func (s *Sender) recordResult(d *destination, g *segment, err error) {
 func (s *Sender) send(ctx context.Context, d *destination, name string, body []byte) error {
 	ctx, cancel := context.WithTimeout(ctx, deliveryTimeout)
 	defer cancel()
-	if s.origins.ReadOnly(d.Origin) { // a bucket's 400 is about the key or the region, and never about the lines
+	if s.origins.IsBucket(d.Origin) { // a bucket's 400 is about the key or the region, and never about the lines
 		return s.origins.PutObject(ctx, d.Origin, name, "application/gzip", body)
 	}
 	status, err := s.origins.Post(ctx, d.Origin, cmp.Or(d.Path, "/"), d.fields(name), body)

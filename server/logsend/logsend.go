@@ -24,8 +24,8 @@ const scanInterval = 5 * time.Second
 
 // Origins sends requests to the configured origins.
 type Origins interface {
-	// ReadOnly is true for a bucket.
-	ReadOnly(origin string) bool
+	// IsBucket reports whether an origin has the s3 settings.
+	IsBucket(origin string) bool
 	// PutObject stores an object in a bucket.
 	PutObject(ctx context.Context, origin, name, contentType string, body []byte) error
 	// Post returns the status of a server's response.

@@ -32,7 +32,7 @@ type receivers struct {
 	accepted map[string]int               // including repetitions
 }
 
-func (r *receivers) ReadOnly(origin string) bool { return origin == "bucket" }
+func (r *receivers) IsBucket(origin string) bool { return origin == "bucket" }
 
 func (r *receivers) PutObject(ctx context.Context, origin, name, _ string, body []byte) error {
 	status, err := r.receive(ctx, origin, name, body)
