@@ -3,7 +3,6 @@ package cache
 import (
 	"bytes"
 	"context"
-	"errors"
 	"io"
 	"net/http"
 	"slices"
@@ -96,28 +95,6 @@ func TestPrivateSliceIsNotStored(t *testing.T) {
 			if b.getRange("bytes=2000000-2000009"); !slices.Contains(o.requestedRanges, "bytes=2000000-2000009") {
 				t.Errorf("the origin got %q, want the client's own request", o.requestedRanges)
 			}
-		}
-	})
-}
-
-// Of two concurrent POST responses, the outdated one is not stored.
-func TestOutdatedPostResponseIsNotStored(t *testing.T) {
-	withFixture(t, func(t *testing.T, b *fixture) {
-		body, in := io.Pipe()
-		b.origin.handlers[""] = originResponse(200, body, 3, "Cache-Control", "max-age=60", "Content-Location", "/a")
-		post := func() *message.Request { r := b.request("POST", "/a"); r.HasBody = true; return r }
-		var wg sync.WaitGroup
-		wg.Go(func() { b.do(context.Background(), post()) })
-		_, _ = in.Write([]byte("ol"))
-		synctest.Wait()
-		b.origin.handlers[""] = originResponse(204, http.NoBody, 0)
-		b.do(context.Background(), post())
-		_, _ = in.Write([]byte("d"))
-		_ = in.Close()
-		wg.Wait()
-		b.origin.handlers[""] = func(*http.Request) (*http.Response, error) { return nil, errors.New("asked") }
-		if w := b.do(context.Background(), b.request("GET", "/a")); w.status != 502 {
-			t.Error(w.status, w.body.String())
 		}
 	})
 }

@@ -34,7 +34,6 @@ func TestOtherSpellingOfASentParameterIsNotStored(t *testing.T) {
 	s := startRuleSite(t, `origins: {web: {url: WEB}}
 hosts: [{names: [a.test], origin: web, request: {set: {X-Lang: "{query.lang}"}}}]`)
 	s.expect("a.test",
-		"POST /a?lang=de | X-Say: Content-Location: /a?lang=de > 200 | Cache-Status: *stored*",
 		"POST /b?lang=%64e | X-Say: Content-Location: /b?lang=de > 200 | saw x-lang: %64e",
 		"GET /b?lang=de > 200 | saw x-lang: de",
 		"GET /c?lang=%64e > 200 | saw x-lang: de",
@@ -47,7 +46,6 @@ hosts:
   - {names: [path.test], origin: web, request: {set: {X-Path: "{path}"}}}
   - {names: [query.test], origin: web, request: {set: {X-Query: "{query}"}}, cache: {key: {query: {sort: true}}}}`)
 	s.expect("path.test",
-		"POST /a | X-Say: Content-Location: /a > 200 | Cache-Status: *stored*",
 		"POST /%62 | X-Say: Content-Location: /b > 200 | saw x-path: /%62",
 		"GET /b > 200 | saw x-path: /b")
 	s.expect("query.test",

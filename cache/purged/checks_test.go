@@ -53,10 +53,6 @@ func TestFenceIsTemporaryAndPurgeIsNot(t *testing.T) {
 	wantHidden(t, table, "fenced")
 	expect(t, "an earlier fetch is affected", table.ChangedSince(&store.Meta{}, fence-1), true)
 	expect(t, "a later fetch is affected", table.ChangedSince(&store.Meta{}, fence), false)
-	_, isKept := table.Invalidate(nil, &store.Meta{}, fence-1)
-	expect(t, "an earlier write's response is kept", isKept, false)
-	_, isKept = table.Invalidate(nil, &store.Meta{}, fence)
-	expect(t, "a later write's response is kept", isKept, true)
 	table.Unfence()
 	wantHidden(t, table, "")
 	table.Fence()
@@ -178,7 +174,7 @@ func TestUnknownKindIsRefused(t *testing.T) {
 
 func TestInvalidationHidesAStoredResponse(t *testing.T) {
 	table := filledTable(t, 1)
-	table.Invalidate([]uint64{table.URLHash("https://a.test/0")}, nil, 0)
+	table.Invalidate([]uint64{table.URLHash("https://a.test/0")})
 	wantHidden(t, table, "purged")
 }
 

@@ -142,11 +142,10 @@ func (v *invalidations) listUnswept(swept uint64) (all []invalidation) {
 }
 
 // invalidate implements Table.Invalidate.
-func (g *generations) invalidate(hashes []uint64, kept *store.Meta, since uint64) (order uint64, ok bool) {
+func (g *generations) invalidate(hashes []uint64) uint64 {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	ok = kept == nil || !g.changedSince(kept, since)
-	order = g.order.Load() + 1
+	order := g.order.Load() + 1
 	for _, hash := range hashes {
 		e := invalidation{hash: hash, order: order}
 		if g.invalidations.record(e, g.sweptOrder.Load()) {
@@ -158,5 +157,5 @@ func (g *generations) invalidate(hashes []uint64, kept *store.Meta, since uint64
 	}
 	g.order.Store(order)
 	signal(g.wakeSweep)
-	return order, ok
+	return order
 }

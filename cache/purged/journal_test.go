@@ -31,16 +31,16 @@ func TestJournalSurvivesACrash(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "j")
 		table, journal := bootWithJournal(t, path, 1)
 		go func() { _ = journal.Run(t.Context()) }()
-		first, _ := table.Invalidate([]uint64{7}, nil, 0)
+		first := table.Invalidate([]uint64{7})
 		synctest.Wait()
-		second, _ := table.Invalidate([]uint64{8}, nil, 0)
+		second := table.Invalidate([]uint64{8})
 		time.Sleep(journalWriteInterval)
 		synctest.Wait()
 		if err := appendSynced(path, append(make([]byte, recordBytes), "torn"...)); err != nil {
 			t.Fatal(err)
 		}
 		table, next := bootWithJournal(t, path, 2)
-		third, _ := table.Invalidate([]uint64{9}, nil, 0)
+		third := table.Invalidate([]uint64{9})
 		next.Close()
 		table, _ = bootWithJournal(t, path, 3)
 		for hash, order := range map[uint64]uint64{7: first, 8: second, 9: third} {
@@ -61,7 +61,7 @@ func TestJournalKeepsOverflowAndDropsSwept(t *testing.T) {
 	table, journal := bootWithJournal(t, path, 1)
 	fillInvalidations(&table.purges)
 	const alone, shared = 3<<50 | 1, 5<<50 | 1
-	order, _ := table.Invalidate([]uint64{alone, shared, shared + 1}, nil, 0)
+	order := table.Invalidate([]uint64{alone, shared, shared + 1})
 	journal.Close()
 	table, journal = bootWithJournal(t, path, 2)
 	for hash, want := range map[uint64]bool{alone: true, alone + 1: false, shared: true, shared + 1: true} {
@@ -71,7 +71,7 @@ func TestJournalKeepsOverflowAndDropsSwept(t *testing.T) {
 		t.Fatal(err)
 	}
 	journal.Close()
-	table.Invalidate([]uint64{1}, nil, 0)
+	table.Invalidate([]uint64{1})
 	journal.Close() // must not write: the file may belong to another process by now
 	if left, err := readJournal(path); len(left) != 1 || err != nil {
 		t.Errorf("%d records after the sweep, want only the swept order: %v", len(left), err)
@@ -84,7 +84,7 @@ func TestJournalRemembersTheSweptOrder(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "j")
 		table, journal := bootWithJournal(t, path, 5)
 		go func() { _ = journal.Run(t.Context()) }()
-		order, _ := table.Invalidate([]uint64{7}, nil, 0)
+		order := table.Invalidate([]uint64{7})
 		time.Sleep(2 * journalWriteInterval)
 		if _, err := table.Sweep(t.Context(), nil); err != nil {
 			t.Fatal(err)
@@ -95,7 +95,7 @@ func TestJournalRemembersTheSweptOrder(t *testing.T) {
 			if got := journal.SweptOrder(); got != start.want {
 				t.Errorf("start %d: swept order %x, want %x", start.boot, got, start.want)
 			}
-			table.Invalidate([]uint64{8}, nil, 0)
+			table.Invalidate([]uint64{8})
 			journal.Close()
 		}
 	})
@@ -119,7 +119,7 @@ func TestJournalRetriesAFailedWrite(t *testing.T) {
 		dir := filepath.Join(t.TempDir(), "missing")
 		table, journal := bootWithJournal(t, filepath.Join(dir, "j"), 1)
 		go func() { _ = journal.Run(t.Context()) }()
-		order, _ := table.Invalidate([]uint64{7}, nil, 0)
+		order := table.Invalidate([]uint64{7})
 		synctest.Wait()
 		if table.Stats().InvalidUnsaved.Load() != 1 || table.purges.invalidations.journalOK.Load() {
 			t.Error("the failure was not noticed")
