@@ -14,11 +14,10 @@ func TestOnlyThePreviousReleaseWorksBesideThisOne(t *testing.T) {
 		level    uint8
 		outdated bool
 	}{
-		{"0.13-dev", protocolLevel + 1, false},
+		{"the next release", protocolLevel + 1, false},
 		{"a private build", protocolLevel, false},
-		{"0.11-g3081c71", 2, false},
-		{"v0.11.2", 2, false},
-		{"0.10-gee436fb", 2, true},
+		{"0.12-g81e877d", 3, false},
+		{"0.11-g3081c71", 2, true},
 		{"e3fe6ce", 1, true},
 	} {
 		t.Run(release.version, func(t *testing.T) {

@@ -3,7 +3,6 @@ package e2e
 import (
 	"fmt"
 	"net"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,40 +13,8 @@ import (
 	"time"
 )
 
-// narrowRestriction leaves /admin/users open. 0.11 accepts it.
+// narrowRestriction leaves /admin/users open.
 const narrowRestriction = `rules: [{when: {path: ["/admin*"]}, access: {allow: [192.0.2.7]}}]`
-
-// The previous release keeps serving a file that this one refuses, and accepts the spelling that the refusal names.
-func TestUpgradeWithARefusedRestriction(t *testing.T) {
-	old, current := previousEdge(t), filepath.Join(binDir, "edge")
-	o := countingOrigin(t)
-	n, file := startRestartable(t, restartConfigFor(o))
-	narrow := n.expandPlaceholders(restartConfigFor(o, "origin: web", "origin: web, "+narrowRestriction))
-	n.install(t, old)
-	writeFile(t, file, narrow)
-	n.restart(t)
-	visitor := &http.Client{Transport: new(http.Transport)}
-	startSteadyClients(t, 10*time.Millisecond, map[string]func() error{
-		"h1": func() error { return wantOK(visitor.Get("http://" + n.http + "/page")) },
-	})
-
-	n.install(t, current)
-	_, stderr, code := run(t, current, "restart", "--data", n.dataDir)
-	wantAll(t, stderr, `(?s)unchanged.*edge\.yaml:10: .*write "/admin\*\*"`)
-	if code != 1 {
-		t.Errorf("edge restart: exit code %d, want 1", code)
-	}
-
-	writeFile(t, file, strings.Replace(narrow, "/admin*", "/admin**", 1))
-	mustRun(t, old, "check", "--config", file)
-	n.restart(t)
-	newcomer := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	resp := must(newcomer.Get("http://" + n.http + "/admin/users"))
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusForbidden {
-		t.Errorf("/admin/users gets %d, want 403", resp.StatusCode)
-	}
-}
 
 // A restart that cannot succeed reports the reason, and no request fails.
 func TestFailedRestartChangesNothing(t *testing.T) {

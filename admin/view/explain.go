@@ -167,7 +167,6 @@ func (v *View) Explain(ctx context.Context, q ExplainQuery) (*Explanation, error
 		if a.Missing != "" {
 			n.Action, n.Why = "unknown", a.Missing
 		}
-		n.fillReason()
 		purges = append(purges, n.Purges...)
 		if note == "" || n.Note == RedirectLoopNote {
 			note = n.Note
@@ -188,20 +187,6 @@ func (v *View) Explain(ctx context.Context, q ExplainQuery) (*Explanation, error
 	slices.SortFunc(purges, func(a, b Purge) int { return cmp.Compare(b.ID, a.ID) }) // IDs sort by time
 	e.Summary.Purges = firstN(slices.CompactFunc(purges, func(a, b Purge) bool { return a.ID == b.ID }), PurgesShownMax)
 	return e, nil
-}
-
-// fillReason derives the token and the remedy from the text, which is all that 0.11 sends. 0.13 can drop it.
-func (n *NodeExplanation) fillReason() {
-	if n.Reason != "" || n.Hit {
-		return
-	}
-	text, isPast := strings.CutPrefix(n.Why, "not stored last time (")
-	if isPast {
-		text = strings.TrimSuffix(text, ")")
-	}
-	why := reason.WithText(text)
-	n.Reason = why.String()
-	n.Remedy = why.Remedy()
 }
 
 // shareCause tells the nodes that have not seen the URL why another node could not store or reuse its response.

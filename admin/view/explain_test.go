@@ -1,17 +1,11 @@
 package view
 
-import (
-	"testing"
-
-	"edgecdn/internal/reason"
-)
+import "testing"
 
 func TestNodesThatHaveNotSeenAURLLearnTheCause(t *testing.T) {
 	unaware := NodeExplanation{Why: "not stored yet", Reason: "uri-miss", Remedy: "preload"}
 	private := NodeExplanation{Why: "origin says private", Reason: "private", Remedy: "remove it"}
 	fenced := NodeExplanation{Why: "node may have missed purges", Reason: "fenced", Remedy: "connect it"}
-	textOnly := NodeExplanation{Why: "origin says no-store"} // as from 0.11
-	pastTextOnly := NodeExplanation{Why: "not stored last time (origin says no-store)"}
 	hit := NodeExplanation{Hit: true, Copy: &StoredCopy{}}
 	runInCluster(t, func(t *testing.T, a, b, c *testNode) {
 		for name, test := range map[string]struct {
@@ -19,8 +13,6 @@ func TestNodesThatHaveNotSeenAURLLearnTheCause(t *testing.T) {
 			why, remedy string
 		}{
 			"the response":      {private, unaware, "origin says private, as seen on b", "remove it"},
-			"only a text":       {textOnly, unaware, "origin says no-store, as seen on b", reason.NoStore.Remedy()},
-			"only a past text":  {pastTextOnly, unaware, pastTextOnly.Why + ", as seen on b", reason.NoStore.Remedy()},
 			"one node's state":  {fenced, unaware, "not stored yet", "preload"},
 			"stored since then": {private, hit, "not stored yet", ""},
 		} {

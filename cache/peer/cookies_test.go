@@ -119,7 +119,7 @@ func TestNodesWithOtherSharingLimitsShareNothing(t *testing.T) {
 	s.expectFetches(1)
 }
 
-// annsPeers responds like a 0.11 node that has stored ann's page, with this Cache-Status.
+// annsPeers responds like a node with other settings that has stored ann's page, with this Cache-Status.
 type annsPeers struct {
 	cache.Peers
 	status string

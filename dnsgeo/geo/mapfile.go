@@ -230,26 +230,11 @@ func parseHeader(line string) (headerRow, error) {
 		return slices.IndexFunc(fields, func(field string) bool { return strings.EqualFold(field, name) })
 	}
 	h := headerRow{separator, len(fields), column("network"), column("site"), column("latitude"), column("longitude")}
-	// 0.11 reads the PoP from these columns, so coordinates must not silently replace them. 0.13 can drop this.
-	misnamedSite := max(column("pop"), column("location"), column("datacenter")) >= 0
-	hasPoint := h.latitude >= 0 && h.longitude >= 0 && !misnamedSite
-	if h.network < 0 || h.site < 0 && !hasPoint {
+	hasPoint := h.latitude >= 0 && h.longitude >= 0
+	if h.network < 0 || (h.site < 0 && !hasPoint) {
 		return h, fmt.Errorf("%q is not %s, or %s", line, entrySyntax, headerSyntax)
 	}
-	for i, field := range fields {
-		if name, ok := formerColumnNames[strings.ToLower(field)]; ok && i < column(name) {
-			return h, fmt.Errorf("the columns %q and %q can mean the same: rename the one to ignore", field, name)
-		}
-	}
 	return h, nil
-}
-
-// formerColumnNames are the other names that 0.11 accepts for a column. It reads the first column with any of the
-// names, so a later one must not silently replace that. 0.13 can drop this.
-var formerColumnNames = map[string]string{
-	"cidr": "network", "prefix": "network", "subnet": "network", "range": "network", "start": "network",
-	"from": "network", "pop": "site", "location": "site", "datacenter": "site",
-	"lat": "latitude", "lon": "longitude", "lng": "longitude", "long": "longitude",
 }
 
 // fromNetwork returns the fields of a row from its network on. Below a header, a range or a netmask may share a cell.

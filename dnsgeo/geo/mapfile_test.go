@@ -94,13 +94,12 @@ func TestMapFileSyntax(t *testing.T) {
 	}
 }
 
-// A column with another name is never guessed, and no other column silently takes its place.
+// A column with another name is never guessed.
 func TestMapFileRefusesOtherColumnNames(t *testing.T) {
 	for _, c := range []struct{ header, row, names string }{
 		{"NAME,site", "198.51.100.0/24,nrt", "cidr prefix subnet range start from ip"},
 		{"gateway,NAME,site", "192.0.2.1,198.51.100.0/24,nrt", "cidr prefix subnet range start from"},
 		{"network,NAME", "198.51.100.0/24,nrt", "pop location datacenter"},
-		{"network,NAME,latitude,longitude", "198.51.100.0/24,nrt,50.1,8.7", "PoP location datacenter"},
 		{"network,NAME,longitude", "198.51.100.0/24,35.8,140.4", "lat"},
 		{"network,latitude,NAME", "198.51.100.0/24,35.8,140.4", "lon lng long"},
 	} {
@@ -119,18 +118,14 @@ func TestMapFileRefusesOtherColumnNames(t *testing.T) {
 	}
 }
 
-// 0.11 reads the earlier of these columns.
-func TestMapFileRefusesTwoNamesForAColumn(t *testing.T) {
-	for header, want := range map[string]string{
-		"network,PoP,site":                   `"PoP" and "site"`,
-		"network,location,site":              `"location" and "site"`,
-		"cidr,network,site":                  `"cidr" and "network"`,
-		"network,lat,lon,latitude,longitude": `"lat" and "latitude"`,
-	} {
-		_, err := parseMap(header+"\n", "map")
-		if !strings.HasPrefix(fmt.Sprint(err), "map:1: the columns "+want) {
-			t.Errorf("%s: got %v, want an error about %s", header, err, want)
-		}
+func TestMapFileIgnoresOtherColumns(t *testing.T) {
+	m, err := parseMap("cidr,network,location,site\n192.0.2.0/24,198.51.100.0/24,Tokyo,nrt\n", "map")
+	if err != nil {
+		t.Fatal(err)
+	}
+	location, _ := m.Locate(netip.MustParseAddr("198.51.100.7"))
+	if location.Site != "nrt" {
+		t.Errorf("got the PoP %q, want nrt", location.Site)
 	}
 }
 

@@ -62,18 +62,12 @@ type row struct {
 // table has the rows by token. It does not change after the package is initialised.
 var table = map[string]row{}
 
-// byText is an index of table. The empty text stands for None.
-var byText = map[string]Reason{"": {}}
-
 func addToTable(token string, mark Mark, withdrawal Withdrawal, traits Trait, text, remedy string) Reason {
 	if _, taken := table[token]; taken {
 		panic("two reasons have the token " + token)
 	}
 	r := Reason{token, mark, withdrawal, traits}
 	table[token] = row{r, text, remedy}
-	if _, taken := byText[text]; !taken {
-		byText[text] = r
-	}
 	return r
 }
 
@@ -86,9 +80,6 @@ func Parse(token string) Reason {
 	unknown.token = token
 	return unknown
 }
-
-// WithText returns the reason that has a text, or None. Of two with the same text, it returns the first in the table.
-func WithText(text string) Reason { return byText[text] }
 
 // String returns the token, or "" for None.
 func (r Reason) String() string { return r.token }

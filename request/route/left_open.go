@@ -1,7 +1,7 @@
 package route
 
 // left_open.go refuses restrictions that would leave open what their author meant to protect. Each message names a
-// spelling that works, also in 0.11.
+// spelling that works.
 
 import (
 	"fmt"
