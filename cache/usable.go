@@ -21,7 +21,7 @@ func obsoleteReason(r *message.Request, key string, p *policy.Response, order ui
 		return reason.Rekeyed
 	case order < r.Route.KeysSince.Members && p.IsResponse() && !p.Anonymous(): // see route.SharingLimits
 		return reason.Rekeyed
-	case p.IsResponse() && p.MayBePersonal():
+	case p.IsResponse() && p.IsUnverified():
 		return reason.Unverified
 	case p.MayOutliveLink(key):
 		return reason.SignedLink

@@ -88,7 +88,7 @@ func keptOn304(p *Response, name string) bool {
 
 // Updated returns p updated by a 304 or by the response to a HEAD (RFC 9111 3.2, 4.3.4, 4.3.5), or nil
 // if the result may not be stored. marker is the Vary marker that p is stored under, if any. If the
-// result's MayBePersonal reports true, only r may use it. The size of a body is checked only when it is stored.
+// result's IsUnverified reports true, only r may use it. The size of a body is checked only when it is stored.
 func (p *Response) Updated(r *message.Request, update Received, marker *Response) *Response {
 	rt := r.Route
 	// The age comes from the update, not from the stored response (RFC 9111 4.2.3).

@@ -100,7 +100,7 @@ func TestUpdateRenewsOnlyWhatMayBeStored(t *testing.T) {
 	check(t, stored(old).Updated(r, *received(plain, 304, "vary: accept"), nil), nil, "a new Vary without a marker")
 	member := received(plain, 304, "cc: max-age=0")
 	member.Anonymous = false
-	if p := stored(old).Updated(r, *member, nil); p == nil || !p.MayBePersonal() {
+	if p := stored(old).Updated(r, *member, nil); p == nil || !p.IsUnverified() {
 		t.Errorf("an update for a request with cookies gives %v, want a personal response", p)
 	}
 }
