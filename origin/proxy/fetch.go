@@ -13,7 +13,6 @@ import (
 
 	"edgecdn/cache/policy"
 	"edgecdn/internal/poison"
-	"edgecdn/internal/reason"
 	"edgecdn/internal/trace"
 	"edgecdn/request/message"
 )
@@ -24,10 +23,8 @@ type Response struct {
 	policy.Received
 	// ProxyStatus is set if the response comes from a fallback because the origin failed.
 	ProxyStatus string
-	// The cache sets these. Storable is set if the header allows storing. WhyUnstored is the reason if it does not,
-	// or if the body's size, framing or groups are in the way.
-	Storable    bool
-	WhyUnstored reason.Reason
+	// Verdict is set by the cache.
+	Verdict policy.Verdict
 
 	scratch *fetchScratch // nil unless the response is from FetchShared
 }
