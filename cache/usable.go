@@ -17,9 +17,7 @@ import (
 // web servers derive ETags from a file's size and time.
 func obsoleteReason(r *message.Request, key string, p *policy.Response, order uint64) reason.Reason {
 	switch {
-	case cachekey.RulesChanged(r, order):
-		return reason.Rekeyed
-	case order < r.Route.KeysSince.Members && p.IsResponse() && !p.Anonymous(): // see route.SharingLimits
+	case isRekeyed(r, order, p.IsResponse() && !p.Anonymous()):
 		return reason.Rekeyed
 	case p.IsResponse() && p.IsUnverified():
 		return reason.Unverified
@@ -29,6 +27,12 @@ func obsoleteReason(r *message.Request, key string, p *policy.Response, order ui
 		return reason.Status
 	}
 	return reason.None
+}
+
+// isRekeyed reports whether settings have changed since a fetch began at order, so that its response must not serve r.
+// Some changes concern only a fetch that may have carried credentials; see route.SharingLimits.
+func isRekeyed(r *message.Request, order uint64, withCredentials bool) bool {
+	return cachekey.RulesChanged(r, order) || (withCredentials && order < r.Route.KeysSince.Members)
 }
 
 // unsuitableReason returns why p cannot serve r, although it may serve others, or None.
