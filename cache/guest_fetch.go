@@ -28,9 +28,6 @@ const (
 	// guestRefusalInterval is the pause after a refusal. The origin logs each one with the visitor's address, and may
 	// ban that address.
 	guestRefusalInterval = time.Hour
-	// guestEntriesMax limits the new entries of a guestHistory in one guestInterval. Each file needs
-	// two entries.
-	guestEntriesMax = 1 << 16
 )
 
 // A guestFetch describes a fetch without the visitor's credentials.
@@ -89,9 +86,7 @@ func (c *Cache) startGuestFetch(guest *message.Request, fetch guestFetch) bool {
 		return false
 	}
 	if !fetch.statedTTL {
-		if due, _ := c.guests.record(c.purges.NameHashes(guest).URL, guestInterval); !due {
-			return false
-		}
+		c.guests.pause(guest, guestInterval, reason.None)
 	}
 	fd := c.objects.find(guest)
 	if fetch.statedTTL && fd.resp != nil && fd.resp.Usable(time.Now().UnixNano()) == policy.UseFresh {
@@ -119,7 +114,7 @@ func (f *fill) fetchForGuest() {
 	}
 	resp, err := f.fetchResponse()
 	if err == nil && !f.guest.statedTTL && isRefusal(resp.Code) {
-		f.cache.guests.recordRefusal(f.purgeNames.URL)
+		f.cache.guests.pause(f.request, guestRefusalInterval, reason.None)
 	}
 	switch {
 	case err != nil:
@@ -153,5 +148,5 @@ func (f *fill) pauseGuests(status int, why reason.Reason) {
 	case why.Has(reason.Shareable | reason.Cacheable): // the obstacle is not the credentials
 		cause = why
 	}
-	f.cache.guests.recordFailure(f.purgeNames.URL, pause, cause)
+	f.cache.guests.pause(f.request, pause, cause)
 }
