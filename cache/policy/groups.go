@@ -79,9 +79,10 @@ func ParseGroupList(values []string) (groups []string) {
 	return groups
 }
 
-// keepsGroups reports whether groups includes all of p's groups. A 304 that removes a group cannot renew p:
+// keepsGroups reports whether fields has all of p's groups. A 304 that removes a group cannot renew p:
 // a concurrent purge of that group would miss it.
-func keepsGroups(p *Response, groups, more []string) bool {
+func keepsGroups(p *Response, fields []message.Field, more []string) bool {
+	groups, _ := Groups(fields, more)
 	before, _ := Groups(p.fields.list(), more)
 	sorted := slices.Sorted(slices.Values(groups))
 	return !slices.ContainsFunc(before, func(group string) bool {

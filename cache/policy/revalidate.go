@@ -102,7 +102,7 @@ func (p *Response) Updated(r *message.Request, update Received, marker *Response
 	if (!storable && !why.Has(reason.SparesGuests)) || (len(names) > 0 && !marker.Covers(names)) {
 		return nil
 	}
-	if groups, withinLimits := Groups(update.Fields, rt.Groups); !withinLimits || !keepsGroups(p, groups, rt.Groups) {
+	if !keepsGroups(p, update.Fields, rt.Groups) {
 		return nil
 	}
 	next := update.Response(rt)
