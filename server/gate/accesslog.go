@@ -3,6 +3,9 @@ package gate
 // accesslog.go writes one line per request. Requests append their lines to a buffer, which a goroutine
 // started by Run writes out. If the buffer is full, lines are dropped and counted: a slow disk or a
 // blocked pipe must never delay a response.
+//
+// In a burst, the writer waits for a processor behind all connections. So the buffer has a higher limit unless an
+// output has stalled.
 
 import (
 	"bytes"
@@ -11,6 +14,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -24,6 +28,13 @@ const (
 	logBytesPerCore  = 512 << 10
 	logMemoryPerCore = 256 << 20
 	logBytesMin      = 1 << 20
+	// The lines of a burst may take 1/logBurstDivisor of the memory, up to logBurstBytesMax.
+	logBurstDivisor  = 64
+	logBurstBytesMax = 32 << 20
+	// spoolWriteTime is how long a write to the spool, which compresses, may take on a busy node.
+	spoolWriteTime = time.Second
+	// logStallTurns is how often a request lets the writer run before it takes a write for stalled.
+	logStallTurns = 4
 	// logFlushBytes of pending lines wake the writer, so that the buffers grow larger only in a stall.
 	logFlushBytes = logBytesMin / 2
 	// logFlushInterval is the time between periodic flushes.
@@ -42,6 +53,7 @@ type accessLog struct {
 	log    *slog.Logger
 
 	pendingBytesMax int // a second buffer of this size may be being written
+	burstBytesMax   int // replaces pendingBytesMax unless an output has stalled
 
 	mu           sync.Mutex
 	pendingLines []byte // complete lines, not yet written
@@ -50,11 +62,15 @@ type accessLog struct {
 	reopenCh     chan struct{} // asks the writer to reopen the file
 }
 
-// logOutput is where lines are written. Only the writer goroutine uses it.
+// logOutput is where lines are written. Only the writer goroutine uses it, except for hasStalled.
 type logOutput struct {
 	io.WriteCloser // nil if unused
 	lostLines      *atomic.Uint64
 	failing        bool
+
+	writeTime    time.Duration             // what a write may take without having stalled
+	writeBegan   atomic.Pointer[time.Time] // nil between writes
+	stalledWrite atomic.Pointer[time.Time] // the writeBegan of the last write that has stalled
 }
 
 // logBufferBytes returns the limit of pending lines for a machine.
@@ -66,8 +82,9 @@ func logBufferBytes(cores int, memory int64) int {
 func newAccessLog(config AccessLog, spool io.WriteCloser, stats *Stats, log *slog.Logger) (*accessLog, error) {
 	l := &accessLog{path: config.Path, stats: stats, log: log, wake: make(chan struct{}, 1), reopenCh: make(chan struct{}, 1)}
 	l.pendingBytesMax = logBufferBytes(machine.Cores(), machine.Memory())
+	l.burstBytesMax = max(l.pendingBytesMax, int(min(machine.Memory()/logBurstDivisor, logBurstBytesMax)))
 	l.file.lostLines = &stats.LogErrors
-	l.spool = logOutput{WriteCloser: spool, lostLines: &stats.LogSpoolErrors}
+	l.spool = logOutput{WriteCloser: spool, lostLines: &stats.LogSpoolErrors, writeTime: spoolWriteTime}
 	switch config.Format {
 	case "off":
 		return l, nil
@@ -105,13 +122,23 @@ func (l *accessLog) write(x *Exchange, took time.Duration) {
 		x.logRecord.node, x.logRecord.country = x.listener.hooks.Node, x.country()
 	}
 	x.logLine = l.format(x.logLine[:0], &x.logRecord)
-	l.mu.Lock()
-	if len(l.pendingLines)+len(x.logLine) > l.pendingBytesMax {
-		l.mu.Unlock()
-		l.stats.LogDropped.Add(1)
-		return
+	added := l.add(x.logLine, l.pendingBytesMax)
+	if !added && !l.file.hasStalled() && !l.spool.hasStalled() {
+		added = l.add(x.logLine, l.burstBytesMax)
 	}
-	l.pendingLines = append(l.pendingLines, x.logLine...)
+	if !added {
+		l.stats.LogDropped.Add(1)
+	}
+}
+
+// add appends a line unless the pending lines would exceed bytesMax, and reports whether it did.
+func (l *accessLog) add(line []byte, bytesMax int) bool {
+	l.mu.Lock()
+	if len(l.pendingLines)+len(line) > bytesMax {
+		l.mu.Unlock()
+		return false
+	}
+	l.pendingLines = append(l.pendingLines, line...)
 	due := len(l.pendingLines) > logFlushBytes
 	l.mu.Unlock()
 	if due {
@@ -120,6 +147,7 @@ func (l *accessLog) write(x *Exchange, took time.Duration) {
 		default:
 		}
 	}
+	return true
 }
 
 func (l *accessLog) reopen() {
@@ -177,6 +205,9 @@ func (l *accessLog) flush() {
 	l.mu.Unlock()
 	l.spool.write(lines, l.log)
 	l.file.write(lines, l.log)
+	if cap(lines) > 2*l.pendingBytesMax && len(lines) < l.pendingBytesMax { // the burst is over
+		lines = nil
+	}
 	l.mu.Lock()
 	l.spareBuffer = lines[:0]
 	l.mu.Unlock()
@@ -199,7 +230,9 @@ func (o *logOutput) write(lines []byte, log *slog.Logger) {
 	if o.WriteCloser == nil || len(lines) == 0 {
 		return
 	}
+	o.writeBegan.Store(new(time.Now()))
 	n, err := o.Write(lines)
+	o.writeBegan.Store(nil)
 	if err != nil {
 		o.lostLines.Add(uint64(bytes.Count(lines[n:], []byte{'\n'})))
 		if !o.failing {
@@ -207,6 +240,23 @@ func (o *logOutput) write(lines []byte, log *slog.Logger) {
 		}
 	}
 	o.failing = err != nil
+}
+
+// hasStalled reports whether a write is blocked. A write that has ended looks the same until the writer gets a
+// processor again, so the first callers wait for their next turns.
+func (o *logOutput) hasStalled() bool {
+	began := o.writeBegan.Load()
+	if began == nil || time.Since(*began) < o.writeTime {
+		return false
+	}
+	for turn := 0; turn < logStallTurns && o.stalledWrite.Load() != began; turn++ {
+		runtime.Gosched()
+		if o.writeBegan.Load() != began {
+			return false
+		}
+	}
+	o.stalledWrite.Store(began)
+	return true
 }
 
 func (o *logOutput) close() {

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -190,25 +191,21 @@ func TestLogBufferGrowsWithTheMachine(t *testing.T) {
 func TestStalledLogKeepsLinesForEachCore(t *testing.T) {
 	const cores = 8
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(cores))
-	stats := new(Stats)
-	l, err := newAccessLog(AccessLog{}, nil, stats, slog.New(slog.DiscardHandler))
-	if err != nil {
-		t.Fatal(err)
-	}
-	x := &Exchange{listener: &Listener{Gate: new(Gate)}}
-	for len(l.wake) == 0 {
-		l.write(x, 0)
-	}
-	if got := len(l.pendingLines); got > 512<<10+len(x.logLine) {
-		t.Errorf("the writer is woken at %d bytes, want 512 KiB", got)
-	}
-	for stats.LogDropped.Load() == 0 {
-		l.write(x, 0)
-	}
-	want := logBufferBytes(cores, machine.Memory())
-	if got := len(l.pendingLines); got > want || got+len(x.logLine) <= want {
-		t.Errorf("the first line is dropped at %d bytes, want %d", got, want)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		l, err := newAccessLog(AccessLog{}, nil, new(Stats), slog.New(slog.DiscardHandler))
+		if err != nil {
+			t.Fatal(err)
+		}
+		x := &Exchange{listener: &Listener{Gate: new(Gate)}}
+		l.stall(t, &l.file, x)
+		for len(l.wake) == 0 {
+			l.write(x, 0)
+		}
+		if got := len(l.pendingLines); got > 512<<10+len(x.logLine) {
+			t.Errorf("the writer is woken at %d bytes, want 512 KiB", got)
+		}
+		l.wantFirstDropAt(t, x, logBufferBytes(cores, machine.Memory()))
+	})
 }
 
 // failingSpool takes the first line of each write.
