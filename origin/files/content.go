@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -20,9 +21,12 @@ const (
 	// hashSizeMax is the largest file whose content is hashed for its ETag. Larger files get an ETag
 	// from their size and modification time, which copying tools can preserve.
 	hashSizeMax = 64 << 20
-	// contentCacheMax limits the number of entries in a contentCache.
+	// contentCacheMax limits the entries of a contentCache for each class of size.
 	contentCacheMax = 16384
 )
+
+// sizeClassEnds divides files by the cost of a scan, so that many small files do not displace a large file.
+var sizeClassEnds = [...]int64{16 << 10, 256 << 10, 4 << 20, hashSizeMax}
 
 // contentInfo is the result of scanning a file.
 type contentInfo struct {
@@ -46,37 +50,40 @@ func versionOf(info fs.FileInfo) (fileVersion, bool) {
 // contentCache caches contentInfo by file version.
 type contentCache struct {
 	mu      sync.Mutex
-	entries map[fileVersion]contentInfo
+	classes [len(sizeClassEnds)]map[fileVersion]contentInfo
 }
 
 // get returns a file's contentInfo from the cache, or scans the file. A file that changed in the last
 // second is not cached, because it could change again within one timestamp tick.
 func (c *contentCache) get(f io.ReaderAt, info fs.FileInfo, now time.Time) (contentInfo, error) {
 	key, ok := versionOf(info)
-	if ok {
-		c.mu.Lock()
-		known, found := c.entries[key]
-		c.mu.Unlock()
-		if found {
-			return known, nil
-		}
+	class, _ := slices.BinarySearch(sizeClassEnds[:], info.Size())
+	if !ok || class == len(sizeClassEnds) { // a file over hashSizeMax is not read
+		return scanFile(f, info)
+	}
+	c.mu.Lock()
+	known, isKnown := c.classes[class][key]
+	c.mu.Unlock()
+	if isKnown {
+		return known, nil
 	}
 	found, err := scanFile(f, info)
-	if err != nil || !ok || recentlyModified(info, now) || now.UnixNano()-key.ctime < int64(time.Second) {
+	if err != nil || recentlyModified(info, now) || now.UnixNano()-key.ctime < int64(time.Second) {
 		return found, err
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.entries == nil {
-		c.entries = map[fileVersion]contentInfo{}
+	if c.classes[class] == nil {
+		c.classes[class] = map[fileVersion]contentInfo{}
 	}
-	for old := range c.entries { // evict arbitrary entries
-		if len(c.entries) < contentCacheMax {
+	entries := c.classes[class]
+	for old := range entries { // evict arbitrary entries
+		if len(entries) < contentCacheMax {
 			break
 		}
-		delete(c.entries, old)
+		delete(entries, old)
 	}
-	c.entries[key] = found
+	entries[key] = found
 	return found, nil
 }
 

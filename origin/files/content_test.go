@@ -54,7 +54,24 @@ func TestRememberedFilesAreLimited(t *testing.T) {
 	for i := range uint64(contentCacheMax + 10) {
 		must(cache.get(strings.NewReader(""), fileInfo{inode: i, modified: time.Unix(1, 0), changed: time.Unix(1, 0)}, time.Now()))
 	}
-	want(t, "entries", len(cache.entries), contentCacheMax)
+	want(t, "entries", len(cache.classes[0]), contentCacheMax)
+}
+
+func TestSmallFilesDoNotDisplaceLargeOnes(t *testing.T) {
+	var cache contentCache
+	old := time.Unix(1, 0)
+	sizes := []int64{100_000, 1_000_000, 20_000_000}
+	for _, size := range sizes {
+		must(cache.get(strings.NewReader(""), fileInfo{size: size, modified: old, changed: old}, time.Now()))
+	}
+	for i := range uint64(4 * contentCacheMax) {
+		must(cache.get(strings.NewReader(""), fileInfo{inode: i, modified: old, changed: old}, time.Now()))
+	}
+	for _, size := range sizes {
+		if _, err := cache.get(unreadable{}, fileInfo{size: size, modified: old, changed: old}, time.Now()); err != nil {
+			t.Errorf("the file of %d bytes was read again", size)
+		}
+	}
 }
 
 func TestLargeFileIsNotRead(t *testing.T) {
