@@ -17,6 +17,7 @@ type sharedResource string
 const (
 	sharedHandlers          sharedResource = "handlers"
 	sharedLasting           sharedResource = "lasting"
+	sharedUploadMemory      sharedResource = "upload_memory"
 	sharedPeerRequests      sharedResource = "peer_requests"
 	sharedWriteBuffers      sharedResource = "write_buffers"
 	sharedOriginConcurrency sharedResource = "origin_concurrency"
