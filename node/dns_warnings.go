@@ -21,12 +21,12 @@ func (n *node) dnsProblems() (all []view.Problem) {
 		return nil
 	}
 	if cfg := n.reloader.Current(); cfg.MissingCoordinate() != "" {
-		what := fmt.Sprintf("node %s has no cluster.place.%s", cfg.Node, cfg.MissingCoordinate())
-		all = append(all, nodeProblem(view.Warning, what, "it is read as 0: set both lat and lon", time.Time{}))
+		const detail = "it is read as 0: set both lat and lon"
+		all = append(all, coordinateMissing.Problem(detail, time.Time{}, cfg.Node, cfg.MissingCoordinate()))
 	}
 	if n.dns != nil {
 		for _, warning := range n.dns.SteeringWarnings() {
-			all = append(all, nodeProblem(view.Warning, "DNS: NAME", "", time.Time{}).About(warning))
+			all = append(all, steeringImprecise.Problem("", time.Time{}, warning))
 		}
 		all = append(all, emptyNameProblems(n.dns.EmptyNames())...)
 	}
@@ -37,11 +37,11 @@ func (n *node) dnsProblems() (all []view.Problem) {
 func emptyNameProblems(names []dnsgeo.EmptyName) (all []view.Problem) {
 	const detail = "it has no node, or all are out, gone or stopped; see edge nodes, and the name's sites"
 	for _, name := range names {
-		p := nodeProblem(view.Critical, "DNS has no address for NAME", detail, time.Time{})
+		kind := nameWithoutAddress
 		if name.HasAddress {
-			p = nodeProblem(view.Warning, "DNS answers for NAME come from when_down", detail, time.Time{})
+			kind = nameOnFallback
 		}
-		all = append(all, p.About(name.Name))
+		all = append(all, kind.Problem(detail, time.Time{}, name.Name))
 	}
 	return all
 }

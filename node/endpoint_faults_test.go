@@ -37,13 +37,13 @@ func TestDeadOriginInPlainWords(t *testing.T) {
 				continue
 			}
 			alone := pool.State{Endpoints: []pool.EndpointState{e}}
-			got := poolProblems("origin", "web", alone)
+			got := originPool.problems("web", alone)
 			wantProblems(t, got, "critical | origin web is down | a:80 "+test.want)
 			if !got[0].Since.Equal(since) {
 				t.Errorf("%s: down since %v, want %v", test.want, got[0].Since, since)
 			}
 			paired := pool.State{Endpoints: []pool.EndpointState{e, {Up: true, Breaker: "closed"}}}
-			wantProblems(t, poolProblems("origin", "web", paired),
+			wantProblems(t, originPool.problems("web", paired),
 				"degraded | origin web: a:80 is down | it "+test.want+"; 1 of 2 endpoints left")
 			if whole := endpointsOf(alone, alone)[0].Error; !strings.HasSuffix(whole, cause) {
 				t.Errorf("edge origins has %q, want the whole error %q", whole, cause)

@@ -35,7 +35,7 @@ func (n *node) serveHistory(ctx context.Context) error {
 
 func (n *node) historyProblems() []view.Problem {
 	if err := n.history.WriteError(); err != nil {
-		return []view.Problem{nodeProblem(view.Warning, "cannot write the history", err.Error(), time.Time{})}
+		return []view.Problem{historyUnwritable.Problem(err.Error(), time.Time{})}
 	}
 	return nil
 }

@@ -38,7 +38,7 @@ func (n *node) imageProblems() []view.Problem {
 		return nil
 	}
 	why := n.images.Unusable().Error()
-	return []view.Problem{nodeProblem(view.Warning, "cache.images has no effect", why, time.Time{})}
+	return []view.Problem{imagesUnusable.Problem(why, time.Time{})}
 }
 
 func (n *node) logImageWarnings(cfg *config.Config) {

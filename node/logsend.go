@@ -52,8 +52,7 @@ func lateLogProblems(destinations []logsend.State, now time.Time) (all []view.Pr
 		if d.LastError != "" {
 			detail = d.LastError
 		}
-		p := nodeProblem(view.Warning, "access logs for NAME are late", detail, d.WaitingSince)
-		all = append(all, p.About(d.Origin))
+		all = append(all, logsLate.Problem(detail, d.WaitingSince, d.Origin))
 	}
 	return all
 }

@@ -31,8 +31,7 @@ func (m *coverageMonitor) problems(names []string, isCovered func(name string) b
 		next[name] = covered || m.everCovered[name]
 		if next[name] && !covered {
 			const detail = "HTTPS clients get an error: see edge certs; if this is intended, run edge restart"
-			p := nodeProblem(view.Critical, "no certificate covers NAME any more", detail, time.Time{})
-			all = append(all, p.About(name))
+			all = append(all, certificateLost.Problem(detail, time.Time{}, name))
 		}
 	}
 	m.everCovered = next

@@ -4,6 +4,7 @@ package node
 
 import (
 	"fmt"
+	"time"
 
 	"edgecdn/admin/view"
 	"edgecdn/origin/pool"
@@ -16,12 +17,12 @@ const (
 )
 
 func overloadProblems(origin string, s pool.State) []view.Problem {
-	p := view.Problem{Level: view.Degraded, Area: "origins", What: "origin NAME is overloaded"}
+	p := originOverloaded.Problem("", time.Time{}, origin)
 	load := fmt.Sprintf("%d of %d in flight, %d queued; ", s.Active, s.Concurrency, s.Waiting)
 	unlimited := s.Concurrency == pool.DefaultConcurrency && !s.Tickets
 	switch {
 	case unlimited && (s.Overloaded || s.Slow >= pileUpRequests):
-		p.Level, p.What = view.Warning, "origin NAME: requests pile up"
+		p = requestsPileUp.Problem("", time.Time{}, origin)
 		p.Detail = fmt.Sprintf("%d without a response after %v, %d queued; set origins.%s.concurrency to its number of workers, with tickets: true", s.Slow, pool.SlowAfter, s.Waiting, origin)
 	case !s.Overloaded:
 		return nil
@@ -31,7 +32,7 @@ func overloadProblems(origin string, s pool.State) []view.Problem {
 		p.Detail = load + "to serve visitors before crawlers, set origins." + origin + ".tickets: true"
 	}
 	p.Detail += ` (see the guide "Crawlers and floods")`
-	return []view.Problem{p.About(origin)}
+	return []view.Problem{p}
 }
 
 // viewQueues returns the queues that have tickets or have been needed.

@@ -43,7 +43,7 @@ func TestProblems(t *testing.T) {
 		"degraded | node fra2 is unreachable | purges do not reach it",
 		"degraded | disk /srv/a is broken | input/output error",
 		"degraded | older cached responses are not served | it has not heard of the others",
-		"warning | the last reload was refused | edge.yaml:3: no such key",
+		"warning | the last reload was refused | edge.yaml:3: no such key (and 1 more)",
 		"warning | the certificate for a.example expires soon | replace it before 2026-03-11 00:00 UTC")
 }
 
@@ -53,7 +53,7 @@ func TestOriginProblems(t *testing.T) {
 	open := pool.EndpointState{Address: "10.0.0.3:80", Up: true, Breaker: "open"}
 	down := pool.EndpointState{Address: "10.0.0.4:80", Probed: true, ProbeError: "answered 500", Breaker: "closed"}
 	problemsFor := func(dnsError string, endpoints ...pool.EndpointState) []view.Problem {
-		return poolProblems("origin", "web", pool.State{Endpoints: endpoints, ResolutionError: dnsError})
+		return originPool.problems("web", pool.State{Endpoints: endpoints, ResolutionError: dnsError})
 	}
 	wantProblems(t, problemsFor(""))
 	wantProblems(t, problemsFor("", healthy))
@@ -132,7 +132,7 @@ func TestRecoveryWithoutOwnRequests(t *testing.T) {
 	} {
 		forgetOldFailures(c.endpoints, now, c.peerFetched.After)
 		got := ""
-		for _, p := range poolProblems("origin", "web", pool.State{Endpoints: c.endpoints}) {
+		for _, p := range originPool.problems("web", pool.State{Endpoints: c.endpoints}) {
 			got += p.What
 		}
 		if got != c.want {
@@ -143,7 +143,7 @@ func TestRecoveryWithoutOwnRequests(t *testing.T) {
 
 func TestRecoveryDoesNotChangeTheShownBreaker(t *testing.T) {
 	state := pool.State{Endpoints: []pool.EndpointState{{Up: true, Breaker: "open", Probed: true, ProbedAt: time.Now()}}}
-	if got := poolProblems("origin", "web", new(node).originHealth("web", state)); got != nil || state.Endpoints[0].Breaker != "open" {
+	if got := originPool.problems("web", new(node).originHealth("web", state)); got != nil || state.Endpoints[0].Breaker != "open" {
 		t.Errorf("got %v and the breaker %s, want no problem and an open breaker", got, state.Endpoints[0].Breaker)
 	}
 }

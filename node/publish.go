@@ -82,11 +82,10 @@ func (n *node) siteProblems() (all []view.Problem) {
 	for _, site := range n.sites.Published() {
 		st := site.Status()
 		if st.Problem != "" {
-			all = append(all, nodeProblem(view.Degraded, "the published site NAME is incomplete", st.Problem, time.Time{}).About(st.Host))
+			all = append(all, siteIncomplete.Problem(st.Problem, time.Time{}, st.Host))
 		}
 		for _, id := range st.Conflicts {
-			all = append(all, nodeProblem(view.Warning, "version NAME of the published site NAME lost to a concurrent change",
-				"it is kept; publish again, or choose a version with edge publish --rollback --to", time.Time{}).About(id.Short(), st.Host))
+			all = append(all, siteConflict.Problem("it is kept; publish again, or choose a version with edge publish --rollback --to", time.Time{}, id.Short(), st.Host))
 		}
 	}
 	return all

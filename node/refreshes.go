@@ -67,5 +67,7 @@ func (m *refreshMonitor) problems(origin string) []view.Problem {
 		return nil
 	}
 	detail := fmt.Sprintf("status %d for several stored paths, and no success; clients may get stale responses", f.status)
-	return []view.Problem{view.Problem{Level: view.Degraded, Area: "origins", What: "origin NAME: refreshes fail", Detail: detail, Since: f.first}.About(origin)}
+	p := refreshesFail.Problem(detail, f.first, origin)
+	p.LastSeen = f.last
+	return []view.Problem{p}
 }

@@ -12,5 +12,5 @@ func stalledDiskProblems(stalledSince time.Time) []view.Problem {
 		return nil
 	}
 	const detail = "purges and publishes wait for it; check whether it is frozen or overloaded"
-	return []view.Problem{nodeProblem(view.Degraded, "the data directory's disk does not respond", detail, stalledSince)}
+	return []view.Problem{dataDiskStalled.Problem(detail, stalledSince)}
 }

@@ -49,7 +49,14 @@ func (r *record) text() (b []byte) {
 		line("origin", o.Name, o.Requests, o.Bytes)
 	}
 	for _, p := range r.problems {
-		line("problem", p.Since.Unix(), p.Until.Unix(), p.Level, p.What, p.Detail)
+		fields := []any{p.Since.Unix(), p.Until.Unix(), p.Level, p.What, p.Detail}
+		if p.Code != "" {
+			fields = append(fields, p.Code)
+		}
+		for _, subject := range p.Subjects {
+			fields = append(fields, subject)
+		}
+		line("problem", fields...)
 	}
 	for _, e := range r.events {
 		line("event", e.Time.Unix(), e.Kind, e.What, e.Detail)
@@ -96,6 +103,15 @@ func (f *fields) number() (n uint64) {
 
 func (f *fields) seconds() int64 { return min(int64(f.number()), secondsMax) }
 
+func (f *fields) problem() Problem {
+	p := Problem{Since: utc(f.seconds()), Until: utc(f.seconds()), Level: f.text(), What: f.text(), Detail: f.text()}
+	p.Code = f.text()
+	for f.rest != "" {
+		p.Subjects = append(p.Subjects, f.text())
+	}
+	return p
+}
+
 // parse replaces r and reuses its slices. It ignores unknown lines, and further fields in a line.
 func (r *record) parse(text string) error {
 	*r = record{hosts: r.hosts[:0], rows: r.rows[:0], originUsage: originUsage{Origins: r.originUsage.Origins[:0]}}
@@ -117,7 +133,7 @@ func (r *record) parse(text string) error {
 			r.originUsage.Origins = append(r.originUsage.Origins, Origin{f.text(), f.number(), f.number()})
 		case "problem":
 			f.rest = strings.Clone(f.rest) // problems outlive the text
-			r.problems = append(r.problems, Problem{Since: utc(f.seconds()), Until: utc(f.seconds()), Level: f.text(), What: f.text(), Detail: f.text()})
+			r.problems = append(r.problems, f.problem())
 		case "event":
 			f.rest = strings.Clone(f.rest)
 			r.events = append(r.events, Event{Time: utc(f.seconds()), Kind: EventKind(f.text()), What: f.text(), Detail: f.text()})

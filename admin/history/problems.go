@@ -21,14 +21,18 @@ const (
 
 // Problem is a view.Problem with the times at which it was first and last seen.
 type Problem struct {
-	Level   string    `json:"level"`
-	What    string    `json:"what"`
-	Detail  string    `json:"detail,omitempty"`
-	Since   time.Time `json:"since"`
-	Until   time.Time `json:"until"`
-	Ongoing bool      `json:"ongoing,omitempty"`
-	Nodes   []string  `json:"nodes"`
+	Code     string    `json:"code,omitempty"`
+	Subjects []string  `json:"subjects,omitempty"`
+	Level    string    `json:"level"`
+	What     string    `json:"what"`
+	Detail   string    `json:"detail,omitempty"`
+	Since    time.Time `json:"since"`
+	Until    time.Time `json:"until"`
+	Ongoing  bool      `json:"ongoing,omitempty"`
+	Nodes    []string  `json:"nodes"`
 }
+
+func (p *Problem) id() string { return view.ProblemID(p.Code, p.Subjects, p.What) }
 
 // WatchProblems records the node's problems until ctx ends.
 func (h *History) WatchProblems(ctx context.Context) error {
@@ -48,7 +52,11 @@ func (h *History) WatchProblems(ctx context.Context) error {
 func (h *History) checkProblems() (current []Problem) {
 	now := utc(h.now().Unix())
 	for _, p := range h.cfg.Problems() {
-		current = append(current, Problem{Level: p.Level, What: short(p.What), Detail: short(p.Detail), Since: now, Until: now})
+		seen := Problem{Code: p.Code, Level: p.Level, What: short(p.What), Detail: short(p.Detail), Since: now, Until: now}
+		for _, subject := range p.Subjects {
+			seen.Subjects = append(seen.Subjects, short(subject))
+		}
+		current = append(current, seen)
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -69,7 +77,10 @@ func joinProblems(all []Problem) []Problem {
 	slices.SortStableFunc(all, byTime)
 	joined, latest := []Problem{}, map[[2]string]int{}
 	for _, p := range all {
-		key := [2]string{p.Level, p.What}
+		if p.Code == "" { // written or sent by release 0.12 or an older one
+			p.Code, p.Subjects = view.Recognize(p.What)
+		}
+		key := [2]string{p.Level, p.id()}
 		i, seen := latest[key]
 		if !seen || p.Since.Sub(joined[i].Until) > problemGapMax {
 			latest[key], joined = len(joined), append(joined, p)

@@ -169,7 +169,7 @@ func (s *scan) toAnswer(ongoing []Problem) answer {
 		a.Top[name] = list.keepFirst(keysPerQuery)
 	}
 	for i, p := range a.Problems {
-		a.Problems[i].Ongoing = slices.ContainsFunc(ongoing, func(o Problem) bool { return o.What == p.What && !p.Until.Before(o.Until) })
+		a.Problems[i].Ongoing = slices.ContainsFunc(ongoing, func(o Problem) bool { return o.id() == p.id() && !p.Until.Before(o.Until) })
 	}
 	return a
 }

@@ -31,14 +31,18 @@ const (
 )
 
 type change struct {
-	State string   `json:"state"`
-	Level string   `json:"level"`
-	What  string   `json:"what"`
-	Kind  string   `json:"kind,omitempty"`
-	Nodes []string `json:"nodes"`
+	State    string   `json:"state"`
+	Code     string   `json:"code,omitempty"`
+	Subjects []string `json:"subjects,omitempty"`
+	Level    string   `json:"level"`
+	What     string   `json:"what"`
+	Kind     string   `json:"kind,omitempty"`
+	Nodes    []string `json:"nodes"`
 
-	key, detail string
+	key, detail string // key names the fact
 }
+
+func (c *change) id() string { return view.ProblemID(c.Code, c.Subjects, c.What) }
 
 // sighting is how long a node has had a problem in total, and when it last had it.
 type sighting struct {
@@ -85,6 +89,10 @@ func (t *tracker) readFacts(now time.Time) {
 			continue
 		}
 		if p == nil || !p.reported { // this node's own sightings may be long past
+			if c.Code == "" { // release 0.12 reported it; 0.14 can drop this
+				c.Code, c.Subjects = view.Recognize(c.What)
+			}
+			maps.DeleteFunc(t.problems, func(_ string, own *problem) bool { return !own.reported && own.id() == c.id() })
 			p = &problem{change: c, byNode: map[string]sighting{}, lastSeen: now}
 			t.problems[f.Key] = p
 		}
@@ -108,16 +116,33 @@ func (t *tracker) hasRoom(seen view.Problem) bool {
 		room = trackedWithoutKindMax
 	}
 	for _, p := range t.problems {
-		if p.Kind == seen.Kind {
+		if (seen.Kind == "" && p.Kind == "") || (seen.Kind != "" && p.Code == seen.Code) {
 			room--
 		}
 	}
 	return room > 0 || seen.Omitted > 0
 }
 
+// keyOf returns the key under which c is already followed, whatever its title was then. A new key is the one that
+// release 0.12 would choose, so that such a node does not report the problem again.
+func (t *tracker) keyOf(c *change, title string) string {
+	id := c.id()
+	for key, p := range t.problems {
+		if p.id() == id {
+			return key
+		}
+	}
+	return fmt.Sprintf("%.16x", sha256.Sum256([]byte(title)))
+}
+
 // see records a current problem. A gap of up to half a period counts as part of it, and a longer one does not.
 func (t *tracker) see(seen view.Problem, now time.Time, period time.Duration) {
-	key := fmt.Sprintf("%.16x", sha256.Sum256([]byte(seen.What)))
+	c := change{Code: seen.Code, Level: seen.Level, What: inert(seen.What), Kind: seen.Kind, Nodes: seen.Nodes}
+	for _, subject := range seen.Subjects {
+		c.Subjects = append(c.Subjects, inert(subject))
+	}
+	key := t.keyOf(&c, seen.What)
+	c.key = key
 	if t.problems[key] == nil {
 		if !t.hasRoom(seen) {
 			t.stats.Skipped.Add(1)
@@ -129,11 +154,12 @@ func (t *tracker) see(seen view.Problem, now time.Time, period time.Duration) {
 	if p.lastSeen.Before(continuesFrom) {
 		p.returnedAt = now
 	}
-	p.change, p.lastSeen = change{Level: seen.Level, What: inert(seen.What), Kind: seen.Kind, Nodes: seen.Nodes, key: key}, now
+	p.change = c
+	p.lastSeen = now
 	if seen.Detail != "" {
 		p.detail = ": " + inert(seen.Detail)
 	}
-	if note := whereAndWhen(seen); note != "" {
+	if note := whereAndWhen(seen, now); note != "" {
 		p.detail += " (" + note + ")"
 	}
 	if p.Nodes == nil {
@@ -147,7 +173,7 @@ func (t *tracker) see(seen view.Problem, now time.Time, period time.Duration) {
 		}
 		p.byNode[node] = sighting{s.total, now, seen.Fading}
 		age := s.total
-		if strings.HasPrefix(seen.What, view.HostsDiffer) {
+		if seen.IsDrift() {
 			age -= (driftPeriods - 1) * period
 		}
 		p.age = max(p.age, age)
@@ -155,13 +181,16 @@ func (t *tracker) see(seen view.Problem, now time.Time, period time.Duration) {
 }
 
 // whereAndWhen gives a time instead of a duration, because a message may be read much later.
-func whereAndWhen(p view.Problem) string {
+func whereAndWhen(p view.Problem, now time.Time) string {
 	var notes []string
 	if p.Where != "" {
 		notes = append(notes, inert(p.Where))
 	}
 	if !p.Since.IsZero() {
 		notes = append(notes, "since "+p.Since.UTC().Format("2006-01-02 15:04 MST"))
+	}
+	if p.HasOldEvidence(now) {
+		notes = append(notes, "last seen "+p.LastSeen.UTC().Format("15:04:05 MST"))
 	}
 	return strings.Join(notes, ", ")
 }
@@ -173,7 +202,7 @@ func (t *tracker) update(s view.Survey, period time.Duration) []change {
 	now := time.Now()
 	t.readFacts(now)
 	for _, seen := range s.Problems {
-		if seen.What != failing {
+		if seen.Code != sendingFails.Code {
 			t.see(seen, now, period)
 		}
 	}
@@ -182,7 +211,7 @@ func (t *tracker) update(s view.Survey, period time.Duration) []change {
 	var beginningDue, endOverdue, moreWillEnd bool
 	for key, p := range t.problems {
 		lasted := p.reported || p.age >= period
-		if lasted && s.MayLack(p.Kind, p.Nodes) {
+		if lasted && s.MayLack(p.Code, p.Nodes) {
 			p.lastSeen = now
 		}
 		switch absent, end := now.Sub(p.lastSeen), p.timeToEnd(period); {

@@ -17,10 +17,22 @@ import (
 )
 
 const (
-	failing          = "notifications cannot be sent"
 	surveysPerPeriod = 6
 	doublingsMax     = 3 // of the pause after a failure
 )
+
+var (
+	urlUnreadable = addToTable(view.ProblemType{
+		Code: "webhook-url-unreadable", Level: view.Warning, Area: view.AreaNodes, Title: "cannot read notify.url_file",
+		Remedy: "Correct the file, and run `edge reload`.",
+	})
+	sendingFails = addToTable(view.ProblemType{
+		Code: "webhook-failing", Level: view.Warning, Area: view.AreaNodes, Title: "notifications cannot be sent",
+		Remedy: "Check the webhook's URL, and the network to it.",
+	})
+)
+
+func addToTable(t view.ProblemType) *view.ProblemType { return view.Define(t) }
 
 // Cluster is the part of view.View that a Notifier uses.
 type Cluster interface {
@@ -89,10 +101,10 @@ func (n *Notifier) IsStarting() bool { return time.Since(n.started) < n.webhook.
 func (n *Notifier) Problems() (all []view.Problem) {
 	w := n.webhook.Load()
 	if w.readErr != nil {
-		all = append(all, view.Problem{Level: view.Warning, Area: "nodes", What: "cannot read notify.url_file", Detail: w.readErr.Error()})
+		all = append(all, urlUnreadable.Problem(w.readErr.Error(), time.Time{}))
 	}
 	if err := w.sendErr.Load(); err != nil {
-		all = append(all, view.Problem{Level: view.Warning, Area: "nodes", What: failing, Detail: (*err).Error()})
+		all = append(all, sendingFails.Problem((*err).Error(), time.Time{}))
 	}
 	return all
 }

@@ -120,6 +120,14 @@ func warning(what string, nodes ...string) view.Problem {
 	return view.Problem{Level: view.Warning, What: what, Nodes: nodes}
 }
 
+// about returns a warning with a code and a subject.
+func about(code, subject string) view.Problem {
+	kind := view.ProblemType{Code: code, Level: view.Warning, Title: code + " NAME"}
+	return kind.Problem("", time.Time{}, subject)
+}
+
+var drift = view.HostsDiffer.Problem("", time.Time{})
+
 var outage = view.Problem{Level: view.Critical, What: "outage"}
 
 func TestOneFaultIsOneMessageAndOneOnRecovery(t *testing.T) {
@@ -153,12 +161,12 @@ func TestRestartRepeatsNothing(t *testing.T) {
 func TestRollingChangeSendsNothing(t *testing.T) {
 	tell(t, func(s *story) {
 		for i := range 10 {
-			s.during(50*time.Second, warning("fenced", fmt.Sprint(i)), warning(view.HostsDiffer, "z"))
+			s.during(50*time.Second, warning("fenced", fmt.Sprint(i)), drift)
 		}
 		s.during(time.Hour)
 		s.want()
-		s.during(16*time.Minute, warning(view.HostsDiffer, "z"))
-		s.want(view.HostsDiffer + " began")
+		s.during(16*time.Minute, drift)
+		s.want(drift.What + " began")
 	})
 }
 
@@ -266,12 +274,12 @@ func TestOldSightingDoesNotEndAProblem(t *testing.T) {
 
 func TestNoKindDisplacesAnother(t *testing.T) {
 	tell(t, func(s *story) {
-		more := view.Problem{What: "more", Kind: "origin NAME", Omitted: 1}
+		more := view.Problem{Code: "origin", What: "more", Kind: "origin NAME", Omitted: 1}
 		for i := range 300 {
-			s.during(70*time.Second, warning("origin NAME").About(fmt.Sprint(i)), more)
+			s.during(70*time.Second, about("origin", fmt.Sprint(i)), more)
 		}
 		s.received = nil
-		s.during(2*time.Minute, more, outage, warning("disk NAME").About("a"))
+		s.during(2*time.Minute, more, outage, about("disk", "a"))
 		s.want("outage began, disk a began")
 	})
 }
@@ -290,8 +298,8 @@ func TestSilenceResolvesNothing(t *testing.T) {
 
 func TestOmissionResolvesNothing(t *testing.T) {
 	tell(t, func(s *story) {
-		s.during(2*time.Minute, warning("origin NAME").About("z"), outage)
-		s.during(time.Hour, view.Problem{What: "more", Kind: "origin NAME", Omitted: 1})
+		s.during(2*time.Minute, about("origin", "z"), outage)
+		s.during(time.Hour, view.Problem{Code: "origin", What: "more", Kind: "origin NAME", Omitted: 1})
 		s.want("outage began, origin z began", "more began, outage ended")
 	})
 }

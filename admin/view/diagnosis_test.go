@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestDriftReportsTheMinority(t *testing.T) {
@@ -27,12 +28,11 @@ func TestDriftReportsTheMinority(t *testing.T) {
 
 func TestHostHasOneLineOfErrors(t *testing.T) {
 	report := func(host string, errors int) Problem {
-		p := Problem{Level: Warning, What: "host NAME" + someErrors, Detail: fmt.Sprintf("%d of 18; see edge logs", errors)}
+		kind := someErrors
 		if errors >= 9 {
-			p.Level = Critical
-			p.What = "host NAME" + mostErrors
+			kind = mostErrors
 		}
-		return p.About(host)
+		return kind.Problem(fmt.Sprintf("%d of 18; see edge logs", errors), time.Time{}, host)
 	}
 	for _, test := range []struct {
 		nodes    [][]Problem
@@ -42,11 +42,11 @@ func TestHostHasOneLineOfErrors(t *testing.T) {
 		{[][]Problem{{report("x", 6)}}, "host x: some responses are 5xx: 6 of 18; see edge logs () []\n", 1},
 		{[][]Problem{nil, {report("x", 6)}}, "host x: some responses are 5xx: 6 of 18; see edge logs (on b) [b]\n", 1},
 		{[][]Problem{nil, {report("x", 6)}, {report("x", 8)}},
-			"host x: some responses are 5xx: 6 of 18 on b; see edge logs (on b, c) [b c]\n", 1},
+			"host x: some responses are 5xx: on b: 6 of 18; on c: 8 of 18; see edge logs (on b, c) [b c]\n", 1},
 		{[][]Problem{{report("x", 6)}, {report("x", 12)}},
 			"host x: most responses are 5xx: 12 of 18; see edge logs (on b; some also on a) [b]\n", 2},
 		{[][]Problem{{report("x", 6), report("y", 7)}, {report("x", 12)}, {report("x", 18)}},
-			"host x: most responses are 5xx: 12 of 18 on b; see edge logs (on b, c; some also on a) [b c]\n" +
+			"host x: most responses are 5xx: on b: 12 of 18; on c: 18 of 18; see edge logs (on b, c; some also on a) [b c]\n" +
 				"host y: some responses are 5xx: 7 of 18; see edge logs (on a) [a]\n", 3},
 	} {
 		var responses []response

@@ -6,10 +6,27 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 )
 
-// HostsDiffer begins the summary of the warning about drift.
-const HostsDiffer = "hosts configuration differs between nodes"
+const driftRemedy = "Deploy the same `hosts` on all nodes, or set `cluster.hosts_group` if the difference is intended."
+
+var (
+	// HostsDiffer is the warning about drift among the nodes without a group.
+	HostsDiffer = addToTable(ProblemType{
+		Code: "hosts-differ", Level: Warning, Area: AreaNodes, Title: "hosts configuration differs between nodes",
+		Remedy: driftRemedy,
+	})
+	hostsDifferInGroup = addToTable(ProblemType{
+		Code: "hosts-differ-in-group", Level: Warning, Area: AreaNodes,
+		Title: "hosts configuration differs between nodes of group NAME", Remedy: driftRemedy,
+	})
+)
+
+// IsDrift reports whether p says that configurations differ.
+func (p *Problem) IsDrift() bool {
+	return p.Code == HostsDiffer.Code || p.Code == hostsDifferInGroup.Code
+}
 
 // HostsVersion identifies a node's hosts configuration. Nodes of one Group should have the
 // same Digest. The digest covers secrets, so it is sent only between nodes.
@@ -32,16 +49,17 @@ func driftProblems(responses []response) (all []Problem) {
 			all = append(all, driftProblem(group, slices.Collect(maps.Values(groups[group]))))
 		}
 	}
-	return all
+	return MarkSeen(all)
 }
 
 // driftProblem describes two or more sets of nodes, each with its own version.
 func driftProblem(group string, sets [][]string) Problem {
 	slices.SortFunc(sets, func(a, b []string) int { return cmp.Or(len(b)-len(a), cmp.Compare(a[0], b[0])) })
-	p := Problem{Level: Warning, Area: "nodes", What: HostsDiffer, Nodes: slices.Concat(sets...)}
+	p := HostsDiffer.Problem("", time.Time{})
 	if group != "" {
-		p.What += " of group " + group
+		p = hostsDifferInGroup.Problem("", time.Time{}, group)
 	}
+	p.Nodes = slices.Concat(sets...)
 	if majority := len(sets[0]); 2*majority > len(p.Nodes) {
 		p.Nodes = p.Nodes[majority:]
 		p.Detail = fmt.Sprintf("%d nodes agree, but not %s", majority, strings.Join(p.Nodes, ", "))

@@ -3,14 +3,16 @@ package view
 import (
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 )
 
 func TestEveryKindOfProblemIsShown(t *testing.T) {
+	streamDown := ProblemType{Code: "stream-down", Level: Critical, Area: AreaOrigins, Title: "stream NAME is down"}
 	streamsDown := func(from, to int) (all []Problem) {
 		for i := from; i < to; i++ {
-			all = append(all, Problem{Level: Critical, Area: "origins", What: "stream NAME is down"}.About(fmt.Sprint("NAME", i)))
+			all = append(all, streamDown.Problem("", time.Time{}, fmt.Sprint("NAME", i)))
 		}
 		return all
 	}
@@ -43,8 +45,40 @@ func TestEveryKindOfProblemIsShown(t *testing.T) {
 	}
 }
 
+func TestEachNodeKeepsItsOwnDetail(t *testing.T) {
+	for want, details := range map[string][]string{
+		"x":                                  {"x", "x"},
+		"on a: x; on b: y":                   {"x", "y"},
+		"on a, c: x; 1; on b: y; 2; do this": {"x; 1; do this", "y; 2; do this", "x; 1; do this"},
+		"on a: 1; on b: 2; on c: 3; 2 more on other nodes": {"1", "2", "3", "4", "5"},
+	} {
+		var responses []response
+		for i, detail := range details {
+			p := OriginDown.Problem(detail, time.Time{}, "web")
+			responses = append(responses, response{Member: Member{Name: string(rune('a' + i))}, Problems: []Problem{p}})
+		}
+		checkEqual(t, "detail", problemsOf(responses)[0].Detail, want)
+	}
+}
+
+func TestProblemIsIdentifiedByItsCode(t *testing.T) {
+	reworded := *OriginDown
+	reworded.Title = "no endpoint of NAME works"
+	seen := time.Now()
+	current := reworded.Problem("", time.Time{}, "web")
+	current.LastSeen = seen
+	ofRelease012 := Problem{Level: Critical, What: "origin web is down", Kind: "origin NAME is down"}
+	merged := problemsOf([]response{
+		{Member: Member{Name: "a"}, Problems: []Problem{ofRelease012}},
+		{Member: Member{Name: "b"}, Problems: []Problem{current}},
+	})
+	checkEqual(t, "problems", len(merged), 1)
+	checkEqual(t, "identity", fmt.Sprint(merged[0].Code, merged[0].Subjects, merged[0].Nodes), "origin-down[web] [a b]")
+	checkEqual(t, "last seen", merged[0].LastSeen.Equal(seen), true)
+}
+
 func TestOriginDownOnOneNodeNamesTheRemedy(t *testing.T) {
-	down := []Problem{Problem{Level: Critical, What: "origin NAME is down", Detail: "timeout"}.About("web")}
+	down := []Problem{OriginDown.Problem("timeout", time.Time{}, "web")}
 	a := response{Member: Member{Name: "a"}, Problems: down}
 	b := response{Member: Member{Name: "b"}, Problems: down}
 	healthy := response{Member: Member{Name: "c"}}

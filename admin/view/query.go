@@ -52,7 +52,7 @@ type response struct {
 
 // OwnProblems returns this node's problems, worst first.
 func (v *View) OwnProblems() []Problem {
-	return MergeProblems(slices.Concat(v.cfg.Problems(), v.history.errorProblems()))
+	return MergeProblems(MarkSeen(slices.Concat(v.cfg.Problems(), v.history.errorProblems())))
 }
 
 // respond builds this node's response to q.

@@ -11,6 +11,7 @@
 //	parameters.go          the query parameters that vary
 //	uncacheable.go         totals of uncacheable responses by host and reason
 //	query.go               queries between nodes
+//	problem_type.go        the codes of problems
 //	overview.go problem.go tail.go explain.go dns.go   the merged results
 package view
 

@@ -130,8 +130,8 @@ func TestProblemsAreMergedWorstFirst(t *testing.T) {
 		a.problems, b.problems, c.problems = []Problem{{Level: Warning, What: "soon"}}, []Problem{down, down}, []Problem{down}
 		c.problems[0].Since = since
 		checkEqual(t, "problems", b.Problems(t.Context()), []Problem{
-			{Level: Critical, What: "down", Since: since, Nodes: []string{"b", "c"}, Where: "on b, c"},
-			{Level: Warning, What: "soon", Nodes: []string{"a"}, Where: "on a"},
+			{Level: Critical, What: "down", Since: since, LastSeen: since, Nodes: []string{"b", "c"}, Where: "on b, c"},
+			{Level: Warning, What: "soon", LastSeen: since, Nodes: []string{"a"}, Where: "on a"},
 		})
 	})
 }

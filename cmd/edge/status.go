@@ -88,6 +88,9 @@ func printProblems(stdout io.Writer, problems []view.Problem) {
 		if !p.Since.IsZero() {
 			note = joinNonEmpty(", ", note, "for "+formatSince(p.Since))
 		}
+		if p.HasOldEvidence(time.Now()) {
+			note = joinNonEmpty(", ", note, "last seen "+formatSince(p.LastSeen)+" ago")
+		}
 		if note != "" {
 			text += " (" + note + ")"
 		}
