@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"bytes"
 	"net"
 	"sync"
 	"testing"
@@ -14,11 +15,12 @@ type natRelay struct {
 	target     *net.UDPAddr
 	goroutines sync.WaitGroup
 
-	mu             sync.Mutex
-	nodeConn       *net.UDPConn // towards the node
-	client         *net.UDPAddr
-	heldPackets    [][]byte
-	holdingPackets bool
+	mu              sync.Mutex
+	nodeConn        *net.UDPConn // towards the node
+	client          *net.UDPAddr
+	heldPackets     [][]byte
+	holdingPackets  bool
+	recordedPackets [][]byte // the client's, while the node's were held
 }
 
 func newNATRelay(t *testing.T, target string) *natRelay {
@@ -73,6 +75,9 @@ func (r *natRelay) forward() {
 		}
 		r.mu.Lock()
 		r.client = from
+		if r.holdingPackets {
+			r.recordedPackets = append(r.recordedPackets, bytes.Clone(buf[:n]))
+		}
 		r.nodeConn.Write(buf[:n])
 		r.mu.Unlock()
 	}
@@ -110,4 +115,16 @@ func (r *natRelay) releasePackets() {
 		r.clientConn.WriteToUDP(b, r.client)
 	}
 	r.heldPackets = nil
+}
+
+// replay sends the recorded packets to the node again, from another port.
+func (r *natRelay) replay(t *testing.T) {
+	t.Helper()
+	r.holdPackets()
+	r.rebind(t)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, b := range r.recordedPackets {
+		r.nodeConn.Write(b)
+	}
 }

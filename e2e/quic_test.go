@@ -9,7 +9,10 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -154,8 +157,7 @@ func migrate(t *testing.T, c *quic.Conn) {
 	}
 }
 
-// Early data is rejected unless it is enabled. If it is enabled, memory hits are served before the
-// handshake completes, and other requests get 425 (RFC 8470 5.2).
+// With early data, memory hits are served before the handshake completes, and other requests wait for it.
 func TestEarlyData(t *testing.T) {
 	for _, early := range []bool{false, true} {
 		t.Run(fmt.Sprintf("early_data %t", early), func(t *testing.T) {
@@ -190,9 +192,8 @@ func TestEarlyData(t *testing.T) {
 				}()
 			}
 			if early {
-				eventually(t, "a hit and a refusal before the handshake is done", func() bool {
-					return metricSum(t, n, "edge_requests_total", `outcome="hit"`) == 1 && metricSum(t, n, "edge_responses_total", `status="4xx"`) == 1
-				})
+				awaitEarlyEvents(t, n, "early_hit", 1)
+				awaitEarlyEvents(t, n, "early_wait", 1)
 				r.releasePackets()
 			}
 			got := map[int]string{}
@@ -205,16 +206,61 @@ func TestEarlyData(t *testing.T) {
 			if state.Used0RTT != early || !state.TLS.DidResume {
 				t.Errorf("early data used: %t, resumed: %t", state.Used0RTT, state.TLS.DidResume)
 			}
-			if early && got[200] != "stored" || !early && len(got[200]) != len("storedunknown") {
-				t.Errorf("answers: %v", got)
-			}
-			if _, refused := got[425]; refused != early {
+			if len(got[200]) != len("storedunknown") {
 				t.Errorf("answers: %v", got)
 			}
 			if a := q.get(t, unknown); a.StatusCode != 200 {
 				t.Errorf("afterwards: %s", a.Status)
 			}
 		})
+	}
+}
+
+func awaitEarlyEvents(t *testing.T, n *node, event string, want float64) {
+	t.Helper()
+	eventually(t, fmt.Sprint(event, " is ", want), func() bool {
+		return metricSum(t, n, "edge_protocol_events_total", `event="`+event+`"`) == want
+	})
+}
+
+// A new process inherits the ticket keys, but not the connections, so it accepts the recorded packets of an earlier
+// visit as a new one. That replay must not reach the origin.
+func TestReplayAfterRestart(t *testing.T) {
+	var reached atomic.Int64
+	origin := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/order" {
+			reached.Add(1)
+		}
+	}))
+	defer origin.Close()
+	text := strings.Replace(earlyDataConfig(&sampleOrigin{url: origin.URL}, true), ", early_data: true", "", 1)
+	n, _ := startRestartable(t, text)
+	config := clientTLSConfig(t, n)
+	tickets := &notifyingSessionCache{ClientSessionCache: tls.NewLRUClientSessionCache(1), ticketReceived: make(chan struct{}, 10)}
+	config.ClientSessionCache = tickets
+	newQUICClient(t, n, n.https, config).get(t, "/")
+	eventually(t, "a ticket arrives", func() bool { return len(tickets.ticketReceived) > 0 })
+
+	r := newNATRelay(t, n.https)
+	r.holdPackets()
+	q := newQUICClient(t, n, r.address(), config)
+	req := q.request(t, http3.MethodGet0RTT, "/order", nil)
+	var visit sync.WaitGroup
+	visit.Go(func() {
+		if a, err := q.tryDo(req); err != nil || a.StatusCode != 200 {
+			t.Errorf("the visit: %+v, %v", a, err)
+		}
+	})
+	awaitEarlyEvents(t, n, "early_wait", 1)
+	r.releasePackets()
+	visit.Wait()
+
+	n.restart(t)
+	awaitEarlyEvents(t, n, "early_wait", 0)
+	r.replay(t)
+	awaitEarlyEvents(t, n, "early_wait", 1)
+	if busy := metricSum(t, n, "edge_handlers"); reached.Load() != 1 || busy != 0 {
+		t.Errorf("the origin has got %d requests, and %v handlers are busy", reached.Load(), busy)
 	}
 }
 

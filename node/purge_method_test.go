@@ -13,8 +13,6 @@ import (
 
 	"edgecdn/admin"
 	"edgecdn/config"
-	"edgecdn/request/message"
-	"edgecdn/request/route"
 )
 
 const methodPurge = "PURGE"
@@ -112,16 +110,6 @@ hosts:
 	}
 	if n := forwarded.Load(); n != 0 {
 		t.Errorf("the origin saw %d", n)
-	}
-}
-
-func TestPurgeInEarlyData(t *testing.T) {
-	w := httptest.NewRecorder()
-	r := httptest.NewRequest(methodPurge, "https://www.example.com/", nil)
-	r = r.WithContext(message.NewContext(r.Context(), &message.Request{EarlyData: true, Route: new(route.Route)}))
-	(&node{}).handleRequest(w, r)
-	if w.Code != http.StatusTooEarly {
-		t.Errorf("status %d", w.Code)
 	}
 }
 

@@ -29,9 +29,10 @@ type Config struct {
 	HTTPS []string `yaml:"https"`
 	// Enables HTTP/3. With `false`, no UDP port is opened for HTTPS. Default: true.
 	HTTP3 *bool `yaml:"http3"`
-	// Accepts 0-RTT requests over HTTP/3 (RFC 8470). Because they can be replayed, only hits in memory or the
-	// page cache are served; other requests get 425.
-	EarlyData bool `yaml:"early_data"`
+	// Accepts 0-RTT requests over HTTP/3 (RFC 8470), which saves a returning visitor a round trip. Because they can be
+	// replayed, only hits on routes without access checks are served at once. Other requests wait for the handshake.
+	// Default: true.
+	EarlyData *bool `yaml:"early_data"`
 	// Accepts HTTP/2 with prior knowledge on the plain HTTP listeners.
 	H2C bool `yaml:"h2c"`
 	// Offers WebSocket over HTTP/2 and HTTP/3 (RFC 8441, RFC 9220). With `false`, clients use HTTP/1.1 for
@@ -77,6 +78,9 @@ type (
 func (c Config) WithDefaults() Config {
 	if c.ExtendedConnect == nil {
 		c.ExtendedConnect = new(true)
+	}
+	if c.EarlyData == nil {
+		c.EarlyData = new(true)
 	}
 	if c.BBR == nil {
 		c.BBR = new(true)
@@ -188,7 +192,7 @@ func (c *Config) restartRequiredKey(next *Config) string {
 		return "http3"
 	case c.AltSvcPort != next.AltSvcPort:
 		return "alt_svc_port"
-	case c.EarlyData != next.EarlyData:
+	case *c.EarlyData != *next.EarlyData:
 		return "early_data"
 	case !reflect.DeepEqual(c.AccessLog, next.AccessLog):
 		return "access_log"

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/quic-go/quic-go"
-	"github.com/quic-go/quic-go/http3"
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
 
@@ -194,44 +193,6 @@ func TestHTTP3StreamsAreBounded(t *testing.T) {
 	var limit *quic.StreamLimitReachedError
 	if _, err := conn.OpenStream(); !errors.As(err, &limit) {
 		t.Errorf("stream 4: %v, want the limit", err)
-	}
-}
-
-// By default, a resuming client cannot send 0-RTT requests, because they could be replayed.
-func TestNoEarlyData(t *testing.T) {
-	e := start(t, setup{})
-	config := e.clientTLSConfig()
-	config.ClientSessionCache = tls.NewLRUClientSessionCache(4)
-	resumed := false
-	for range 2 {
-		tr := &http3.Transport{TLSClientConfig: config}
-		resp, err := tr.RoundTrip((&client{baseURL: "https://" + e.httpsAddr}).request(t, "GET", "/", nil))
-		if err != nil {
-			t.Fatal(err)
-		}
-		_, _ = io.Copy(io.Discard, resp.Body)
-		_ = resp.Body.Close()
-		resumed = resp.TLS.DidResume
-		_ = tr.Close()
-	}
-	if !resumed {
-		t.Error("the second connection did not resume: the test shows nothing")
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
-	defer cancel()
-	early := http3.ConfigureTLSConfig(config)
-	conn, err := quic.DialAddrEarly(ctx, e.httpsAddr, early, &quic.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.CloseWithError(0x100, "")
-	select {
-	case <-conn.HandshakeComplete():
-	case <-ctx.Done():
-		t.Fatal("no handshake")
-	}
-	if conn.ConnectionState().Used0RTT {
-		t.Error("early data was taken")
 	}
 }
 

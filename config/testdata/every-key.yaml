@@ -7,7 +7,7 @@ server:
   unix_mode: "0600"
   https: [":443"]
   http3: false
-  early_data: true
+  early_data: false
   h2c: true
   extended_connect: false
   bbr: false

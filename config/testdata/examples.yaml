@@ -768,8 +768,8 @@ server.http3:
   to: Turn off HTTP/3 (QUIC)
   write: {http3: false}
 server.early_data:
-  to: Save returning HTTP/3 visitors a round trip on hits (0-RTT)
-  write: {early_data: true}
+  to: Turn off 0-RTT for HTTP/3
+  write: {early_data: false}
 server.h2c:
   to: Accept gRPC or HTTP/2 without TLS
   write: {h2c: true}

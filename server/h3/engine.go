@@ -6,6 +6,7 @@
 //	unistream.go the peer's control and QPACK streams
 //	request.go   reads a request and dispatches it
 //	header.go    decodes the request header for gate.Header
+//	early.go     0-RTT: what waits for the handshake
 //	inline.go    hits and short replies
 //	stream.go    gate.Stream: bodies, trailers, deadlines
 //	qpack.go     QPACK encoding and decoding

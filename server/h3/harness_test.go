@@ -50,6 +50,7 @@ type setup struct {
 	altSvc    string
 	allow0RTT bool
 	network   *network // nil means loopback
+	routes    []route.Path
 }
 
 // testServer is a running engine under test.
@@ -70,6 +71,7 @@ type network struct {
 	router    simnet.PerfectRouter
 	hostCount byte
 	down      atomic.Bool // drops all packets
+	tap       atomic.Pointer[wiretap]
 }
 
 func (n *network) AddNode(addr net.Addr, receiver simnet.PacketReceiver) {
@@ -78,6 +80,9 @@ func (n *network) AddNode(addr net.Addr, receiver simnet.PacketReceiver) {
 
 func (n *network) SendPacket(p simnet.Packet) error {
 	if n.down.Load() {
+		return nil
+	}
+	if tap := n.tap.Load(); tap != nil && tap.intercept(p) {
 		return nil
 	}
 	return n.router.SendPacket(p)
@@ -132,7 +137,7 @@ func newCache(t testing.TB) *cache.Cache {
 func newGate(t testing.TB, o *setup) *gate.Gate {
 	t.Helper()
 	c := newCache(t)
-	hooks := wiretest.Hooks(t, []route.Host{{Names: []string{"edge.test"}, Policy: route.Policy{Origin: "o"}}}, c.Lookup, o.handler)
+	hooks := wiretest.Hooks(t, []route.Host{{Names: []string{"edge.test"}, Policy: route.Policy{Origin: "o"}, Routes: o.routes}}, c.Lookup, o.handler)
 	handler := hooks.Handler
 	hooks.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.URL.Path, "/h/") || r.URL.Path == "*" {

@@ -36,4 +36,9 @@ type Stats struct {
 	SectionsTooLong atomic.Uint64
 	// Blocked counts hits and replies whose first write had to wait for flow control.
 	Blocked atomic.Uint64
+	// EarlyHits counts hits that were served before the handshake was complete, and EarlyWaits the other requests that
+	// arrived by then. EarlyAbandoned counts those of them whose handshake was never completed.
+	EarlyHits, EarlyWaits, EarlyAbandoned atomic.Uint64
+	// EarlyLimited counts connections that stopped reading requests until the handshake was complete.
+	EarlyLimited atomic.Uint64
 }
