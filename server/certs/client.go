@@ -18,6 +18,8 @@ import (
 
 	"github.com/mholt/acmez/v3"
 	"github.com/mholt/acmez/v3/acme"
+
+	"edgecdn/internal/retryafter"
 )
 
 const (
@@ -88,26 +90,18 @@ func (ca *caSession) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	status, retryAt := resp.StatusCode, parseRetryAfter(resp.Header)
+	status := resp.StatusCode
+	delay, hasDelay := retryafter.Parse(resp.Header.Get("Retry-After"), time.Now())
 	ca.rateLimited = status == http.StatusTooManyRequests
 	ca.caUnavailable = ca.rateLimited || status >= http.StatusInternalServerError
 	switch {
-	case retryAt.IsZero():
+	case !hasDelay:
 	case status == http.StatusTooManyRequests || status == http.StatusServiceUnavailable:
-		ca.retryAfter = retryAt
-	case r.Method == http.MethodPost && time.Until(retryAt) > pollIntervalMax: // renewal information uses GET
+		ca.retryAfter = time.Now().Add(delay)
+	case r.Method == http.MethodPost && delay > pollIntervalMax: // renewal information uses GET
 		resp.Header.Set("Retry-After", strconv.Itoa(int(pollIntervalMax.Seconds())))
 	}
 	return resp, nil
-}
-
-// parseRetryAfter returns the zero time if the header is missing or invalid.
-func parseRetryAfter(header http.Header) time.Time {
-	if seconds, err := strconv.ParseUint(header.Get("Retry-After"), 10, 32); err == nil {
-		return time.Now().Add(time.Duration(seconds) * time.Second)
-	}
-	date, _ := http.ParseTime(header.Get("Retry-After"))
-	return date
 }
 
 // simplifyError reduces err to the CA's problem report, if any. It returns an unavailableError if the
