@@ -140,7 +140,7 @@ func (v *volume) readPiece(pc *bodyPiece, length int64, want []byte, off int64) 
 }
 
 func (v *volume) readBlock(pc *bodyPiece, length int64, p []byte, off int64, sum uint32) error {
-	if err := v.read(pc.extent(length, off, int64(len(p))), p); err != nil {
+	if err := v.reader.read(pc.extent(length, off, int64(len(p))), p); err != nil {
 		return v.discardIfBad(pc, err)
 	}
 	if crc32.Checksum(p, castagnoli) != sum {
@@ -186,7 +186,7 @@ func (v *volume) pieceChecksums(pc *bodyPiece, length int64) ([]uint32, error) {
 	}
 	head := headExtent(pc.seg, pc.indexWord)
 	head.kernelReadAhead = length == sliceMax
-	p, rest, err := v.readHead(head)
+	p, rest, err := v.reader.readHead(head)
 	if errors.Is(err, errNoRecord) || errors.Is(err, errBodyPartMissing) {
 		err = errChecksum
 	}
@@ -263,7 +263,7 @@ func (v *volume) sendPiece(out syscall.RawConn, pc *bodyPiece, length, off, n in
 		return sent, v.discardIfBad(pc, errBodyPartMissing)
 	case errors.Is(err, syscall.EIO): // from the disk: sockets do not return EIO
 		pc.seg.closeAfterIOError(f)
-		err = v.discardIfBad(pc, v.recordReadError(err))
+		err = v.discardIfBad(pc, v.reader.recordReadError(err))
 	}
 	return sent, fmt.Errorf("disk: send: %w", err)
 }
@@ -273,10 +273,10 @@ func (v *volume) openForSendfile(seg *segment) (file, error) {
 	if f := seg.fileIfOpen(); f != nil {
 		return f, nil
 	}
-	if !v.readSlots.Take(diskwait.Timeout) {
-		return nil, v.recordReadTimeout()
+	if !v.reader.slots.Take(diskwait.Timeout) {
+		return nil, v.reader.recordReadTimeout()
 	}
-	defer v.readSlots.Release()
+	defer v.reader.slots.Release()
 	f, err := seg.ensureOpen()
 	if err != nil {
 		return nil, errors.ErrUnsupported // the caller then reads the piece, which deals with the error
@@ -296,11 +296,11 @@ func (v *volume) sendOnce(dst, src int, pc *bodyPiece, length, off, n int64) (in
 			return 0, errors.ErrUnsupported
 		}
 	}
-	slot, err := v.beginRead(e, true)
+	slot, err := v.reader.beginRead(e, true)
 	if err != nil {
 		return 0, err
 	}
-	defer v.endRead(slot)
+	defer v.reader.endRead(slot)
 	return unix.Sendfile(dst, src, &e.off, int(e.n))
 }
 

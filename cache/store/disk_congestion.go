@@ -43,7 +43,7 @@ func (c *congestion) refusesLookups() bool {
 // congestedVolume returns the directory that holds key, if it refuses lookups.
 func (d *Disk) congestedVolume(key Key) *volume {
 	for _, v := range d.volumes {
-		if v.congestion.refusesLookups() && v.index.get(fingerprintOf(key.Hash)) != 0 {
+		if v.reader.congestion.refusesLookups() && v.index.get(fingerprintOf(key.Hash)) != 0 {
 			return v
 		}
 	}
@@ -77,7 +77,7 @@ func (d *Disk) openCongestedHeader(v *volume, key Key, touch bool) (*Stored, err
 }
 
 func (v *volume) refuseLookup() error {
-	return fmt.Errorf("disk: overloaded: %w: %w", ErrNotFound, v.recordReadTimeout())
+	return fmt.Errorf("disk: overloaded: %w: %w", ErrNotFound, v.reader.recordReadTimeout())
 }
 
 func (v *volume) canReadHeadWithoutBlocking(key Key) bool {
@@ -87,10 +87,10 @@ func (v *volume) canReadHeadWithoutBlocking(key Key) bool {
 		return false
 	}
 	defer seg.release()
-	return v.canReadWithoutBlocking(headExtent(seg, word))
+	return v.reader.canReadWithoutBlocking(headExtent(seg, word))
 }
 
 func (b *diskBody) canStartWithoutBlocking() bool {
 	e, exists := b.firstBlocks()
-	return !exists || (!b.volume.health.readsFailing() && b.volume.canReadWithoutBlocking(e))
+	return !exists || (!b.volume.health.readsFailing() && b.volume.reader.canReadWithoutBlocking(e))
 }

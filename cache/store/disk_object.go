@@ -55,7 +55,7 @@ func (v *volume) readObject(seg *segment, word slotWord, key Key, withBody bool)
 	if withBody { // only prefetched, so that a bad sector in the body does not fail the head
 		e.prefetchBytes = min(bodyStartBytes, int64(word.recordUnits())*unitBytes-e.n)
 	}
-	if err := v.loadWithTimeout(e); err != nil {
+	if err := v.reader.loadWithTimeout(e); err != nil {
 		return nil, fmt.Errorf("disk: read header: %w: %w", ErrNotFound, err)
 	}
 	h, err := v.loadObject(seg, fingerprintOf(key.Hash), word)
@@ -71,7 +71,7 @@ func (v *volume) readObject(seg *segment, word slotWord, key Key, withBody bool)
 
 // loadObject reads an object's head. If that is damaged, it removes the object and returns errChecksum.
 func (v *volume) loadObject(seg *segment, fingerprint uint64, word slotWord) (h *objectHead, err error) {
-	p, rest, err := v.readHead(headExtent(seg, word))
+	p, rest, err := v.reader.readHead(headExtent(seg, word))
 	if err == nil {
 		h, err = decodeObject(p, rest)
 	}

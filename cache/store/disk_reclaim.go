@@ -165,7 +165,7 @@ func (v *volume) prepareReinsert(
 		return nil, true, nil
 	}
 	defer headSeg.release()
-	p, rest, err := v.readHead(headExtent(headSeg, word))
+	p, rest, err := v.reader.readHead(headExtent(headSeg, word))
 	if err != nil {
 		return nil, true, err
 	}
@@ -248,7 +248,7 @@ func (v *volume) readVerified(seg *segment, off int64, body []byte, sums []uint3
 		return err
 	}
 	defer seg.release()
-	if err := v.read(extent{seg: seg, off: off, n: int64(len(body))}, body); err != nil {
+	if err := v.reader.read(extent{seg: seg, off: off, n: int64(len(body))}, body); err != nil {
 		return err
 	}
 	if !slices.Equal(checksums(nil, body), sums) {

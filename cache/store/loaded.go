@@ -50,11 +50,11 @@ func (t *Tiered) Load(s Stored) (Stored, bool) {
 // which counts them and removes damaged objects.
 func (v *volume) readCached(pc *bodyPiece, p []byte) bool {
 	e := extent{seg: pc.seg, off: pc.off, n: int64(len(p))}
-	if pc.seg.hadReadAhead.Load() || len(pc.checksums) != blocksOf(e.n) || !e.inPageCache() || !v.beginCachedRead() {
+	if pc.seg.hadReadAhead.Load() || len(pc.checksums) != blocksOf(e.n) || !e.inPageCache() || !v.reader.beginCachedRead() {
 		return false
 	}
 	_, err := pc.seg.readWith(file.readNow, p, e.off)
-	v.endRead(false)
+	v.reader.endRead(false)
 	if err != nil {
 		return false
 	}

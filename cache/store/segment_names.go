@@ -105,7 +105,7 @@ func namesExtent(seg *segment, entries []tableEntry) extent {
 func (v *volume) readNames(seg *segment, entries []tableEntry) []byte {
 	e := namesExtent(seg, entries)
 	b := make([]byte, e.n)
-	if e.n == 0 || v.read(e, b) != nil {
+	if e.n == 0 || v.reader.read(e, b) != nil {
 		return nil
 	}
 	names := b[namesPrefixBytes:]

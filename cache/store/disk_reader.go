@@ -1,6 +1,6 @@
 package store
 
-// disk_read.go limits the threads that wait for a disk, and how much the kernel reads.
+// disk_reader.go limits the threads that wait for a disk, and how much the kernel reads.
 //
 // Even a read that the page cache can serve may wait, for the file's lock or for read-ahead. Such reads
 // have a limit of their own, so that they do not queue behind the others. Beyond it, and for any other
@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync/atomic"
 	"time"
 
 	"edgecdn/internal/diskwait"
@@ -34,6 +35,18 @@ var (
 	errReadTimeout = fmt.Errorf("%w: the read timed out", ErrBroken)
 	errReadsPaused = fmt.Errorf("%w: reads are paused after repeated errors", ErrBroken)
 )
+
+// reader owns the limits for the reads of one directory, and counts their failures. Finding a record and removing a
+// bad record do not belong here: a reader knows neither the index nor the list of segments.
+type reader struct {
+	health *health
+	stats  *volumeStats
+
+	slots          *diskwait.Slots
+	congestion     congestion
+	cachedReads    atomic.Int64 // reads from the page cache that are in progress
+	cachedReadsMax int64
+}
 
 // An extent is a part of a segment that is about to be read.
 type extent struct {
@@ -96,21 +109,21 @@ func (e extent) load() error {
 	return nil
 }
 
-func (v *volume) recordReadTimeout() error {
-	v.stats.readTimeouts.Add(1)
+func (r *reader) recordReadTimeout() error {
+	r.stats.readTimeouts.Add(1)
 	return errReadTimeout
 }
 
-func (v *volume) recordReadError(err error) error {
-	v.stats.readErrors.Add(1)
-	v.health.readFailed(err)
+func (r *reader) recordReadError(err error) error {
+	r.stats.readErrors.Add(1)
+	r.health.readFailed(err)
 	return fmt.Errorf("%w: %w", ErrBroken, err)
 }
 
 // beginCachedRead counts a read from the page cache, unless their limit is reached.
-func (v *volume) beginCachedRead() bool {
-	if v.cachedReads.Add(1) > v.cachedReadsMax {
-		v.cachedReads.Add(-1)
+func (r *reader) beginCachedRead() bool {
+	if r.cachedReads.Add(1) > r.cachedReadsMax {
+		r.cachedReads.Add(-1)
 		return false
 	}
 	return true
@@ -118,12 +131,12 @@ func (v *volume) beginCachedRead() bool {
 
 // beginRead prepares a read of e, and reports whether it took a slot. Unless it fails, the caller must
 // call endRead.
-func (v *volume) beginRead(e extent, cached bool) (slot bool, err error) {
-	if cached && v.beginCachedRead() {
+func (r *reader) beginRead(e extent, cached bool) (slot bool, err error) {
+	if cached && r.beginCachedRead() {
 		return false, nil
 	}
-	if !v.readSlots.Take(diskwait.Timeout) {
-		return false, v.recordReadTimeout()
+	if !r.slots.Take(diskwait.Timeout) {
+		return false, r.recordReadTimeout()
 	}
 	if !cached {
 		e.prefetch()
@@ -131,42 +144,42 @@ func (v *volume) beginRead(e extent, cached bool) (slot bool, err error) {
 	return true, nil
 }
 
-func (v *volume) endRead(slot bool) {
+func (r *reader) endRead(slot bool) {
 	if slot {
-		v.readSlots.Release()
+		r.slots.Release()
 	} else {
-		v.cachedReads.Add(-1)
+		r.cachedReads.Add(-1)
 	}
 }
 
 // canReadWithoutBlocking reports whether e can be read now without waiting for a slot or for its pages.
-func (v *volume) canReadWithoutBlocking(e extent) bool {
-	return v.cachedReads.Load() < v.cachedReadsMax && e.inPageCache()
+func (r *reader) canReadWithoutBlocking(e extent) bool {
+	return r.cachedReads.Load() < r.cachedReadsMax && e.inPageCache()
 }
 
 // loadWithTimeout loads e for a lookup. It gives up after lookupTimeout, or immediately if the disk is
 // stalled.
-func (v *volume) loadWithTimeout(e extent) error {
-	if v.canReadWithoutBlocking(e) || v.health.readsFailing() {
+func (r *reader) loadWithTimeout(e extent) error {
+	if r.canReadWithoutBlocking(e) || r.health.readsFailing() {
 		return nil
 	}
-	if v.readSlots.StalledFor(lookupTimeout) {
-		return v.recordReadTimeout()
+	if r.slots.StalledFor(lookupTimeout) {
+		return r.recordReadTimeout()
 	}
 	deadline := time.Now().Add(lookupTimeout)
-	endWatch := v.congestion.watchLoad()
-	if !v.readSlots.Take(lookupTimeout) {
+	endWatch := r.congestion.watchLoad()
+	if !r.slots.Take(lookupTimeout) {
 		endWatch()
-		v.congestion.recordTimeout()
-		return v.recordReadTimeout()
+		r.congestion.recordTimeout()
+		return r.recordReadTimeout()
 	}
 	loaded := make(chan error, 1)
 	e.seg.retain()
 	go func() {
-		err := v.load(e)
+		err := r.load(e)
 		endWatch()
 		e.seg.release()
-		v.readSlots.Release()
+		r.slots.Release()
 		loaded <- err
 	}()
 	timer := time.NewTimer(time.Until(deadline))
@@ -175,24 +188,25 @@ func (v *volume) loadWithTimeout(e extent) error {
 	case err := <-loaded:
 		return err
 	case <-timer.C:
-		v.congestion.recordTimeout()
-		return v.recordReadTimeout()
+		r.congestion.recordTimeout()
+		return r.recordReadTimeout()
 	}
 }
 
 // load loads e, and counts a failure. It leaves a truncated file to the read that follows, which removes the record.
-func (v *volume) load(e extent) error {
+func (r *reader) load(e extent) error {
 	err := e.load()
 	if err == nil || errors.Is(err, io.ErrUnexpectedEOF) {
 		return nil
 	}
-	return v.recordReadError(err)
+	return r.recordReadError(err)
 }
 
 // canReadWithoutBlocking reports whether all existing pieces of the body can be read without waiting.
 func (b *diskBody) canReadWithoutBlocking() bool {
 	for i, pc := range b.pieces {
-		if n := b.pieceLength(i); pc.seg != nil && !b.volume.canReadWithoutBlocking(pc.extent(n, 0, n)) {
+		n := b.pieceLength(i)
+		if pc.seg != nil && !b.volume.reader.canReadWithoutBlocking(pc.extent(n, 0, n)) {
 			return false
 		}
 	}
@@ -205,14 +219,14 @@ func (b *diskBody) loadFirstBlocks() error {
 	if b.volume.health.readsFailing() {
 		return errReadsPaused
 	}
-	if b.volume.readSlots.StalledFor(lookupTimeout) && !b.canReadWithoutBlocking() {
-		return b.volume.recordReadTimeout()
+	if b.volume.reader.slots.StalledFor(lookupTimeout) && !b.canReadWithoutBlocking() {
+		return b.volume.reader.recordReadTimeout()
 	}
 	e, exists := b.firstBlocks()
 	if !exists {
 		return nil
 	}
-	return b.volume.loadWithTimeout(e)
+	return b.volume.reader.loadWithTimeout(e)
 }
 
 // firstBlocks returns the part of the body that a lookup loads.
@@ -227,30 +241,30 @@ func (b *diskBody) firstBlocks() (e extent, exists bool) {
 }
 
 // read fills p from e, and tracks the directory's failed reads.
-func (v *volume) read(e extent, p []byte) error {
-	if !v.health.readable() {
+func (r *reader) read(e extent, p []byte) error {
+	if !r.health.readable() {
 		return errReadsPaused
 	}
-	slot, err := v.beginRead(e, e.inPageCache())
+	slot, err := r.beginRead(e, e.inPageCache())
 	if err != nil {
 		return err
 	}
 	_, err = e.seg.ReadAt(p, e.off)
-	v.endRead(slot)
+	r.endRead(slot)
 	if err == nil {
-		v.health.readSucceeded()
+		r.health.readSucceeded()
 		return nil
 	}
 	if errors.Is(err, io.ErrUnexpectedEOF) {
 		return errBodyPartMissing // the file has been truncated
 	}
-	return v.recordReadError(err)
+	return r.recordReadError(err)
 }
 
 // readHead reads and verifies the head of a record.
-func (v *volume) readHead(e extent) (recordPrefix, []byte, error) {
+func (r *reader) readHead(e extent) (recordPrefix, []byte, error) {
 	buf := make([]byte, e.n)
-	if err := v.read(e, buf); err != nil {
+	if err := r.read(e, buf); err != nil {
 		return recordPrefix{}, nil, err
 	}
 	return decodeHead(buf, positionOf(e.seg.id, int(e.off/unitBytes)))

@@ -131,7 +131,7 @@ func TestStalledDiskLimitsCachedReads(t *testing.T) {
 		}
 		resume()
 		wantTag(t, b.disk, key, 1<<32)
-		if got := b.disk.volumes[0].cachedReads.Load(); got != 0 {
+		if got := b.disk.volumes[0].reader.cachedReads.Load(); got != 0 {
 			t.Errorf("%d reads are still counted, want 0", got)
 		}
 	})
@@ -142,8 +142,8 @@ func TestCachedReadsNeedNoSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, _ := openDiskOnFaultFS(t, 1, 1000)
 		for range diskwait.ThreadsMax {
-			b.disk.volumes[0].readSlots.Take(0)
-			defer b.disk.volumes[0].readSlots.Release()
+			b.disk.volumes[0].reader.slots.Take(0)
+			defer b.disk.volumes[0].reader.slots.Release()
 		}
 		wantTag(t, b.disk, b.Hasher().Key("0"), 1<<32)
 	})
