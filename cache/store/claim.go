@@ -40,7 +40,7 @@ func (t *Tiered) Claim(incarnation [16]byte, boot, lastSweptBoot, swept uint64) 
 		}
 		reason := v.checkClaim(c, lastSweptBoot, swept)
 		if reason != nil {
-			emptied = emptied || v.segmentCount() > 0
+			emptied = emptied || v.segments.count() > 0
 			err = v.discardAll(reason)
 		} else {
 			v.sweptOrder = max(swept, v.startupSurvivors.order)
@@ -101,14 +101,12 @@ func (v *volume) writeClaim(c directoryClaim, withSurvivors bool) error {
 // list of survivors omits them.
 func (v *volume) discardAll(reason error) error {
 	v.index.filter(func(slotWord) bool { return false })
-	for _, seg := range v.allSegments() {
+	for _, seg := range v.segments.all() {
 		_ = seg.close() // the file is about to be deleted
 	}
 	v.mu.Lock()
-	v.listMu.Lock()
-	clear(v.segments)
-	v.openSegment, v.writeQueue, v.segmentsByAge, v.chargedBytes = nil, nil, nil, 0
-	v.listMu.Unlock()
+	v.segments.clear()
+	v.openSegment, v.writeQueue = nil, nil
 	v.mu.Unlock()
 	deleted, err := v.deleteFiles(segmentSuffix)
 	if deleted > 0 {

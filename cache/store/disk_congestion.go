@@ -82,7 +82,7 @@ func (v *volume) refuseLookup() error {
 
 func (v *volume) canReadHeadWithoutBlocking(key Key) bool {
 	word := v.index.get(fingerprintOf(key.Hash))
-	seg := v.segmentAt(word.pos())
+	seg := v.segments.at(word.pos())
 	if seg == nil {
 		return false
 	}

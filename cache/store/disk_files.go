@@ -44,7 +44,7 @@ func (v *volume) closeLoop(ctx context.Context) {
 
 // closeIdleFiles closes idle files until at most half of the limit are open.
 func (v *volume) closeIdleFiles() {
-	for _, seg := range v.allSegments() {
+	for _, seg := range v.segments.all() {
 		if v.files.open.Load() <= v.files.max/2 {
 			return
 		}

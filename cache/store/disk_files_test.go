@@ -46,7 +46,7 @@ func TestFilesAreClosedWhileAReclaimStalls(t *testing.T) {
 			mustPut(t, r.Disk, keyOf(r.Disk, n), uint64(n), 1)
 			r.sealAndSettle(t)
 		}
-		resume := stall(fs, "remove", v.allSegments()[0].path)
+		resume := stall(fs, "remove", v.segments.all()[0].path)
 		defer resume()
 		v.noSpace.Store(true)
 		waitUntil(t, "a reclaim has begun", func() bool { return v.stats.segmentsReclaimed.Load() > 0 })
@@ -103,7 +103,7 @@ func TestSyncKeepsItsFileOpen(t *testing.T) {
 		defer r.stop(t)
 		v := r.volumes[0]
 		mustPut(t, r.Disk, keyOf(r.Disk, 0), 1, 1)
-		resume := stall(fs, "sync", v.allSegments()[0].path)
+		resume := stall(fs, "sync", v.segments.all()[0].path)
 		defer resume()
 		r.sealAndSettle(t)
 		v.closeAllIdleFiles()

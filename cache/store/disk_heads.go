@@ -155,7 +155,7 @@ func (d *Disk) openHead(head *cachedHead) (Stored, bool) {
 		d.headCache.remove(head.decodedHead.hash)
 		return Stored{}, false
 	}
-	seg := v.segmentAt(head.indexWord.pos())
+	seg := v.segments.at(head.indexWord.pos())
 	if seg == nil {
 		d.headCache.remove(head.decodedHead.hash)
 		return Stored{}, false

@@ -26,7 +26,7 @@ func (v *volume) lookup(key Key, forRequest bool) (*segment, slotWord, *objectHe
 		if word == 0 || word&slotSlice != 0 {
 			return nil, 0, nil, ErrNotFound
 		}
-		seg := v.segmentAt(word.pos())
+		seg := v.segments.at(word.pos())
 		if seg == nil {
 			// The segment has been reclaimed, so the record has moved or was evicted.
 			if was := word; v.index.get(fingerprint) == was {
@@ -107,7 +107,7 @@ func (v *volume) openBody(seg *segment, word slotWord, h *objectHead) (*diskBody
 
 func (v *volume) segmentOfAddress(address uint64) *segment {
 	id := address >> addressBits
-	seg := v.segmentAt(positionOf(id, 0))
+	seg := v.segments.at(positionOf(id, 0))
 	if seg != nil && seg.id != id {
 		seg.release()
 		return nil
@@ -126,7 +126,7 @@ func (v *volume) findSlices(b *diskBody, fill uint64) {
 		pc.fingerprint = sliceFingerprint(fill, i)
 		pc.indexWord = v.index.get(pc.fingerprint)
 		if pc.indexWord&slotSlice != 0 {
-			pc.seg = v.segmentAt(pc.indexWord.pos())
+			pc.seg = v.segments.at(pc.indexWord.pos())
 			pc.off = sliceOffset(pc.indexWord.pos(), b.pieceLength(i))
 		}
 		b.pieces[i] = pc

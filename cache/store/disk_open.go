@@ -149,7 +149,7 @@ func (d *Disk) reattach(v *volume) error {
 		return fmt.Errorf("disk: %s belongs to another store: empty it or remove it from store.disk", v.dir)
 	}
 	if ids, _, _ := listSegments(v.tuning.fs, v.dir, formatFile{}); len(ids) > 0 {
-		v.lastID = max(v.lastID, slices.Max(ids))
+		v.segments.setNewestID(max(v.segments.newestID(), slices.Max(ids)))
 		if l := loadSegment(v.tuning.fs, &v.files, v.dir, slices.Max(ids)); errors.Is(l.err, errVersion) {
 			return newerSegmentError(l.seg.path)
 		}

@@ -49,7 +49,7 @@ func (v *volume) reclaimOldest(ctx context.Context) bool {
 		reinserted += n
 	}
 	v.stats.segmentsReclaimed.Add(1)
-	v.evictSegment(seg)
+	v.segments.evict(seg)
 	return true
 }
 
@@ -57,12 +57,10 @@ func (v *volume) reclaimOldest(ctx context.Context) bool {
 func (v *volume) oldestReclaimableSegment() *segment {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.listMu.RLock()
-	defer v.listMu.RUnlock()
-	if len(v.segmentsByAge) == 0 || float64(v.pendingDeleteBytes) > pendingDeleteFractionMax*float64(v.budget.Load()) {
+	seg, evictedBytes := v.segments.oldest()
+	if seg == nil || float64(evictedBytes) > pendingDeleteFractionMax*float64(v.budget.Load()) {
 		return nil
 	}
-	seg := v.segmentsByAge[0]
 	if seg == v.openSegment || slices.Contains(v.writeQueue, seg) {
 		return nil
 	}
@@ -160,7 +158,7 @@ func (v *volume) prepareReinsert(
 			return nil, true, nil
 		}
 	}
-	headSeg := v.segmentAt(word.pos())
+	headSeg := v.segments.at(word.pos())
 	if headSeg == nil {
 		return nil, true, nil
 	}
@@ -232,7 +230,7 @@ func (v *volume) objectUsesFill(fingerprint, fill uint64) bool {
 	if word == 0 {
 		return false
 	}
-	seg := v.segmentAt(word.pos())
+	seg := v.segments.at(word.pos())
 	if seg == nil {
 		return false
 	}

@@ -119,7 +119,7 @@ func TestDiskSendVerified(t *testing.T) {
 		t.Errorf("sending what is not in the file: %d, %v", sent, err)
 	}
 	r.sealOpen(t)
-	sealed := r.volumes[0].segmentsByAge[0]
+	sealed := r.volumes[0].segments.all()[0]
 	waitUntil(t, "the segment is written", func() bool { return sealed.writtenBytes.Load() > n })
 	damageBody(t, dir, 1<<32)
 	if sent, err := s.SendTo(server, 0, n); sent != 0 || !errors.Is(err, ErrNotFound) {

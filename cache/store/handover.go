@@ -75,7 +75,7 @@ func (t *Tiered) PrepareHandOver(ctx context.Context) {
 		return
 	}
 	for _, v := range d.volumes {
-		v.newestAtFreeze.Store(v.newestID())
+		v.newestAtFreeze.Store(v.segments.newestID())
 		if err := v.saveSurvivors(0, false); err != nil {
 			v.log.Warn("disk: the new process must use the previous list of survivors", "err", err)
 		}
@@ -102,9 +102,7 @@ func (d *Disk) unlockLists() {
 // small enough to be scanned quickly.
 func (v *volume) endLog() {
 	// If a reader keeps an evicted segment, the records that supersede its objects may be deleted already.
-	v.listMu.RLock()
-	hasGap := v.pendingDeleteBytes > 0 && v.segments[v.newestAtFreeze.Load()&idMask] == nil
-	v.listMu.RUnlock()
+	hasGap := v.segments.mayHaveGapSince(v.newestAtFreeze.Load())
 	v.files.handedOver.Store(true)
 	v.mu.Lock()
 	defer v.mu.Unlock()

@@ -71,9 +71,10 @@ func (p *Preloaded) catchUp() bool {
 	for dir, value := range p.volumes.Range {
 		wg.Go(func() {
 			v := value.(*volume)
-			if last := v.lastID; v.loadFinishedSegments() != nil {
+			last := v.segments.newestID()
+			if v.loadFinishedSegments() != nil {
 				p.volumes.Delete(dir)
-			} else if v.lastID > last {
+			} else if v.segments.newestID() > last {
 				signal(advanced)
 			}
 		})
@@ -111,17 +112,11 @@ func (v *volume) loadFinishedSegments() error {
 // reconcile drops the loaded segments that are not among the sorted ids, and returns the ids that remain
 // to be loaded.
 func (v *volume) reconcile(ids []uint64) []uint64 {
-	v.segmentsByAge = slices.DeleteFunc(v.segmentsByAge, func(seg *segment) bool {
-		_, exists := slices.BinarySearch(ids, seg.id)
-		if !exists {
-			delete(v.segments, seg.id&idMask)
-			delete(v.repairs, seg.id)
-			v.chargedBytes -= seg.chargedBytes
-			v.vanished = append(v.vanished, seg.id&idMask)
-		}
-		return !exists
-	})
-	loaded, _ := slices.BinarySearch(ids, v.lastID+1)
+	for _, id := range v.segments.keepOnly(ids) {
+		delete(v.repairs, id)
+		v.vanished = append(v.vanished, id&idMask)
+	}
+	loaded, _ := slices.BinarySearch(ids, v.segments.newestID()+1)
 	return ids[loaded:]
 }
 

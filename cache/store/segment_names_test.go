@@ -61,7 +61,7 @@ func TestSweepReadsThreeBlocksPerSegment(t *testing.T) {
 				return Remove
 			},
 		})
-		if limit := int64(3 * b.disk.volumes[0].segmentCount()); err != nil || reads.Load() > limit || removed != perStart*2/3 {
+		if limit := int64(3 * b.disk.volumes[0].segments.count()); err != nil || reads.Load() > limit || removed != perStart*2/3 {
 			t.Errorf("start %d: removed %d with %d reads, %v; want %d with at most %d", start, removed, reads.Load(), err, perStart*2/3, limit)
 		}
 		if got, want := len(b.checkHits(t, 3*perStart)), (start+1)*perStart/3; got != want {
@@ -82,7 +82,7 @@ func TestSweepWithDamagedNames(t *testing.T) {
 	b.disk.sealOpen(t)
 	b.stop()
 	files, rng := readFiles(t, b.dir), rand.New(rand.NewPCG(1, 1))
-	segments := b.disk.volumes[0].allSegments()
+	segments := b.disk.volumes[0].segments.all()
 	segments = segments[:len(segments)-1]
 	split := func(seg *segment) (records, block []byte, entries []tableEntry) {
 		file := slices.Clone(files[segmentName(seg.id)])

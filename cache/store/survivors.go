@@ -117,7 +117,8 @@ func (v *volume) saveSurvivors(order uint64, stopped bool) error {
 		return err
 	}
 	v.mu.Lock()
-	last, end := v.lastID, positionOf(v.lastID+1, 0)
+	last := v.segments.newestID()
+	end := positionOf(last+1, 0)
 	if v.openSegment != nil {
 		end = positionOf(last, 0) + uint64(v.openSegment.size/unitBytes)
 	}

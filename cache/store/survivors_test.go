@@ -330,7 +330,7 @@ func TestSweepOfDamagedSegment(t *testing.T) {
 			fillDisk(t, b.disk, 0, 60, 10_000)
 			b.stop()
 			b = startTiered(t, osFS{}, 2, 0, b.dir)
-			first := b.disk.volumes[0].allSegments()[0]
+			first := b.disk.volumes[0].segments.all()[0]
 			if err := fault(first.path, first.size); err != nil {
 				t.Fatal(err)
 			}
@@ -482,7 +482,8 @@ func TestSoakMillionSurvivors(t *testing.T) {
 		v.index = newDiskIndex(2_000_000)
 		var positions []uint64
 		for at := positionOf(1, 1); len(positions) < 1_000_000; at += uint64(units) {
-			positions, v.lastID = append(positions, at), at>>unitBits
+			positions = append(positions, at)
+			v.segments.setNewestID(at >> unitBits)
 			v.index.put(rng.Uint64(), makeSlot(at, 1, 0))
 		}
 		began := time.Duration(cpuTime(t))
@@ -517,7 +518,7 @@ func TestCrashBeforeASegmentHeaderIsNoDamage(t *testing.T) {
 			b := startTiered(t, osFS{}, 1, 0, t.TempDir())
 			fillDisk(t, b.disk, 0, 60, 10_000)
 			b.stop()
-			if err := os.WriteFile(filepath.Join(b.dir, segmentName(b.disk.volumes[0].lastID+1)), tc.content, 0o600); err != nil {
+			if err := os.WriteFile(filepath.Join(b.dir, segmentName(b.disk.volumes[0].segments.newestID()+1)), tc.content, 0o600); err != nil {
 				t.Fatal(err)
 			}
 			if s := startTiered(t, osFS{}, 2, 0, b.dir).Stats().Disk.Directories[0]; s.SegmentsLost != tc.lost || s.Objects != 60 {
@@ -533,10 +534,10 @@ func TestSegmentIDsWrapInTheIndex(t *testing.T) {
 	b := startTiered(t, osFS{}, 1, 0, t.TempDir())
 	v := b.disk.volumes[0]
 	v.mu.Lock()
-	v.lastID = idMask - 2
+	v.segments.setNewestID(idMask - 2)
 	v.mu.Unlock()
 	fillDisk(t, b.disk, 0, objects, 10_000)
-	if newest := v.newestID(); newest <= idMask+1 {
+	if newest := v.segments.newestID(); newest <= idMask+1 {
 		t.Fatalf("the newest segment is %d, want one beyond %d", newest, idMask+1)
 	}
 	for boot := uint64(2); boot <= 3; boot++ {

@@ -140,7 +140,7 @@ func TestEvictedSegmentRestoresNothing(t *testing.T) {
 			b, fs, _, _ := openBeforeReclaim(t)
 			v := b.disk.volumes[0]
 			if hasReader {
-				defer v.segmentAfter(0).release()
+				defer v.segments.after(0).release()
 			}
 			fs.inject(failOps(syscall.EACCES, "", "remove"))
 			v.reclaimOldest(t.Context())

@@ -248,14 +248,14 @@ func TestSweepOfReclaimedSegment(t *testing.T) {
 	}
 	b.disk.sealOpen(t)
 	v := b.disk.volumes[0]
-	seg := v.segmentAfter(0)
+	seg := v.segments.after(0)
 	defer seg.release()
 	waitUntil(t, "its table is in the file alone", func() bool {
 		v.mu.Lock()
 		defer v.mu.Unlock()
 		return len(seg.entries) == 0
 	})
-	v.evictSegment(seg)
+	v.segments.evict(seg)
 	p := &throttle{ctx: context.Background()}
 	s := volumeSweep{Sweep: Sweep{Disk: func(m *Meta) *Meta { t.Error("checked"); return m }}, store: b.Tiered, volume: v, throttle: p}
 	if err := s.sweepSegment(seg); err != nil {

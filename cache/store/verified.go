@@ -63,7 +63,7 @@ func (s *verifiedSpans) dropEvicted(f file, from, to int64) {
 
 // expireVerified drops the spans of all segments.
 func (v *volume) expireVerified() {
-	for _, seg := range v.allSegments() {
+	for _, seg := range v.segments.all() {
 		seg.verifiedRanges.mu.Lock()
 		seg.verifiedRanges.spans = nil
 		seg.verifiedRanges.mu.Unlock()
