@@ -13,7 +13,7 @@ import (
 	"edgecdn/internal/testlevel"
 )
 
-// A node with 512 MiB and a full memory cache shrinks a photo of 12 megapixels, but not to 1,920 pixels. It keeps
+// A node with 512 MiB and a full memory cache shrinks a photo of 12 megapixels, but not to 3,000 pixels. It keeps
 // serving.
 func TestImagesUnderAMemoryLimit(t *testing.T) {
 	full(t)
@@ -41,7 +41,7 @@ origins: {web: {url: %q}}
 hosts:
   - names: ["*"]
     origin: web
-    cache: {images: {formats: [webp], widths: [%d, 1920]}}
+    cache: {images: {formats: [webp], widths: [%d, 3000]}}
 `, origin.URL, fitting))
 	c := newClient(t, n, "h1")
 	wantFile := func(number int) {
@@ -54,9 +54,9 @@ hosts:
 	}
 
 	c.awaitWebP(t, fmt.Sprint("/large.jpg?w=", fitting))
-	const tooWide = "/large.jpg?w=1920"
+	const tooWide = "/large.jpg?w=3000"
 	explained := n.runScript(t, 0, fmt.Sprintf("edge preload '%s' && edge explain '%[1]s'", c.baseURL+tooWide))
-	wantAll(t, explained, "1920 wide: .*memory is low")
+	wantAll(t, explained, "3000 wide: .*memory is low")
 	if got := c.get(t, tooWide, "Accept", acceptsWebP); got.body != string(large) {
 		t.Errorf("%s: got %s with %.12q, want the original", tooWide, got.Status, got.body)
 	}

@@ -177,7 +177,7 @@ func TestPlainBuildConverts(t *testing.T) {
 	newClient(t, n, "h1").awaitWebP(t, "/a.jpg?w=320")
 	for _, process := range append(imagestest.Workers(n.cmd.Process.Pid), n.cmd.Process.Pid) {
 		if mapped := readText(t, fmt.Sprintf("/proc/%d/maps", process)); strings.Contains(mapped, "libwebp") {
-			t.Errorf("process %d has loaded libwebp, want only the encoder in WebAssembly:\n%s", process, mapped)
+			t.Errorf("process %d has loaded libwebp, want only the encoder in Go:\n%s", process, mapped)
 		}
 	}
 }
@@ -285,14 +285,14 @@ func TestPreviousReleaseReadsCacheWithImages(t *testing.T) {
 	}
 }
 
-// The shipped unit forbids conversions, and the guide's drop-in allows them.
+// The shipped unit allows conversions, and the filter with which a worker confines itself.
 func TestImagesUnderSystemd(t *testing.T) {
 	full(t)
 	t.Parallel()
 	requireProgram(t, "curl")
 	m := &manual{machine: boot(t, newLAN(t).addMachine(t, "10.0.0.5/8"))}
 	mustRun(t, "cp", filepath.Join(binDir, "edge"), m.machine.path("/usr/local/bin/edge"))
-	const plain = `data: /var/lib/edge
+	const host = `data: /var/lib/edge
 server: {http: [":80"], limits: {drain_delay: 0s}}
 origins: {files: {directory: /srv/photos}}
 hosts:
@@ -302,31 +302,12 @@ hosts:
 	for name, text := range map[string]string{
 		"/etc/systemd/system/edge.service": readText(t, "../deploy/systemd/edge.service"),
 		"/usr/lib/sysusers.d/edge.conf":    readText(t, "../deploy/systemd/edge.sysusers"),
-		"/etc/edge/edge.yaml":              plain,
+		"/etc/edge/edge.yaml":              host + imagesOfGuide(t),
 		"/srv/photos/a.jpg":                photo(1),
 	} {
 		m.writeFile(t, name, text)
 	}
-	const reports = "edge check --config /etc/edge/edge.yaml 2>&1 >/dev/null; edge status || true"
-	const warning = `systemctl edit edge, add the lines .*MemoryDenyWriteExecute=no`
 	m.run(t, "/", "systemd-sysusers; systemctl daemon-reload; systemctl start edge")
-	if out := m.run(t, "/", reports+"; journalctl -u edge"); strings.Contains(out, "MemoryDeny") {
-		t.Errorf("without images, want no warning:\n%s", out)
-	}
-	m.writeFile(t, "/etc/edge/edge.yaml", plain+imagesOfGuide(t))
-	wantAll(t, m.run(t, "/", "systemctl reload edge; edge preload 'http://10.0.0.5/a.jpg?w=320'; "+reports),
-		"warning: cache.images: .*"+warning, "cache.images has no effect.*"+warning)
-	wantAll(t, m.run(t, "/", "edge explain 'http://10.0.0.5/a.jpg?w=320'"), "the original is sent.*"+warning)
-	eventually(t, "the log warns", func() bool {
-		return strings.Contains(m.run(t, "/", "journalctl -u edge"), "cache.images has no effect")
-	})
-
-	_, dropIn, _ := strings.Cut(readText(t, "../docs/guides/images.md"), "```ini\n")
-	dropIn, _, _ = strings.Cut(dropIn, "```")
-	m.writeFile(t, "/etc/systemd/system/edge.service.d/override.conf", dropIn)
-	if out := m.run(t, "/", "systemctl daemon-reload; systemctl restart edge; "+reports); strings.Contains(out, "MemoryDeny") {
-		t.Errorf("with the drop-in, want no warning:\n%s", out)
-	}
 	awaitWebP := func(width int) {
 		t.Helper()
 		const hurry = "xargs -n 1 chrt -a -o -p 0 </sys/fs/cgroup/system.slice/edge.service/cgroup.procs || true; "
@@ -336,6 +317,9 @@ hosts:
 		})
 	}
 	awaitWebP(320)
+	if log := m.run(t, "/", "journalctl -u edge"); strings.Contains(log, "seccomp") {
+		t.Errorf("want a confined worker:\n%s", log)
+	}
 	m.run(t, "/usr/local/bin", "cp edge new; mv new edge; edge restart")
 	awaitWebP(640)
 	wantAll(t, m.run(t, "/", "systemctl stop edge; systemctl show -p Result,OOMPolicy edge"), "Result=success", "=continue")

@@ -3,10 +3,10 @@ package node
 // images.go connects the workers that convert images, and reports on them.
 
 import (
+	"log/slog"
 	"time"
 
 	"edgecdn/admin"
-	"edgecdn/admin/view"
 	"edgecdn/cache"
 	"edgecdn/cache/compress"
 	"edgecdn/cache/images"
@@ -26,28 +26,17 @@ const (
 	imageCoresMin = 2
 )
 
-func newImagePool(guard *memory.Guard) *images.Pool {
+func newImagePool(guard *memory.Guard, log *slog.Logger) *images.Pool {
 	total := machine.Memory()
 	workers := compress.Workers(machine.Cores(), total)
-	return images.NewPool(images.Config{Workers: workers, Memory: total, Available: guard.Available})
-}
-
-// imageProblems reports a node that should convert images, but cannot.
-func (n *node) imageProblems() []view.Problem {
-	if !route.UsesImages(n.reloader.Current().Hosts) || n.images.Unusable() == nil {
-		return nil
-	}
-	why := n.images.Unusable().Error()
-	return []view.Problem{imagesUnusable.Problem(why, time.Time{})}
+	return images.NewPool(images.Config{Workers: workers, Memory: total, Available: guard.Available, Log: log})
 }
 
 func (n *node) logImageWarnings(cfg *config.Config) {
 	if !route.UsesImages(cfg.Hosts) {
 		return
 	}
-	if err := images.CheckCompiler(); err != nil {
-		n.log.Warn("configuration: cache.images has no effect: " + err.Error())
-	} else if quota := machine.CPUQuota(); quota > 0 && quota < imageCoresMin {
+	if quota := machine.CPUQuota(); quota > 0 && quota < imageCoresMin {
 		n.log.Warn("configuration: cache.images delays requests if the CPU quota is under two cores", "quota", quota)
 	}
 }

@@ -1,4 +1,4 @@
-// Package images converts JPEG and PNG files in worker processes, and limits their memory and time. The node never
+// Package images converts images in worker processes, and limits their memory and time. The node never
 // parses an image: package worker does, and only the program edge links it.
 package images
 
@@ -14,9 +14,9 @@ const WorkerFlag = "--image-worker"
 // The limits of a job.
 const (
 	// MemoryMax is the largest budget. An image that needs more is TooLarge.
-	MemoryMax = 256 << 20
-	// MemoryBase is what a worker needs to compile and start the encoder.
-	MemoryBase = 40 << 20
+	MemoryMax = 1 << 30
+	// MemoryBase is what a worker needs before it has read an image.
+	MemoryBase = 16 << 20
 	// CPUMax is the CPU time. An image that needs more is TooSlow.
 	CPUMax = 20 * time.Second
 	// timeMax is long, because a worker gets hardly any CPU on a busy machine.
@@ -38,16 +38,22 @@ const (
 	Animated
 	UnusualColours
 	UnusualMetadata
+	GainMap
+	FineColours
+	OwnDensity
 )
 
 var verdictTexts = map[Verdict]string{
 	NoGain:          "a copy would save less than 10 %",
-	Damaged:         "it is damaged, or no ordinary JPEG or PNG file",
+	Damaged:         "it is damaged, or no ordinary JPEG, PNG or WebP file",
 	TooLarge:        "it has too many pixels",
 	TooSlow:         "converting it takes too long",
 	Animated:        "it is animated",
-	UnusualColours:  "its colours are unusual, such as CMYK or a gamma of its own",
+	UnusualColours:  "its colours are unusual, such as CMYK, HDR or a gamma of its own",
 	UnusualMetadata: "browsers may differ on its metadata",
+	GainMap:         "a copy would lose its gain map for HDR screens",
+	FineColours:     "its coloured text or lines would fade in a copy",
+	OwnDensity:      "its EXIF density gives it a size on the page that a copy would not have",
 }
 
 // Error implements error.
@@ -60,18 +66,20 @@ func (v Verdict) Error() string {
 
 // Request is what a worker reads, in the machine's byte order. The original follows it.
 type Request struct {
-	WebP           bool
-	Width, Quality int64
-	Size           int64 // of the original
-	Memory         int64 // the job's budget
+	WebP          bool
+	Width, Height int64 // the bounds of the copy; 0 is none
+	Quality       int64
+	Size          int64 // of the original
+	Memory        int64 // the job's budget
 }
 
 // Reply is what a worker writes. The copy follows it, if there is one.
 type Reply struct {
-	Verdict   Verdict
-	LowMemory bool
-	Size      int64         // of the copy
-	CPU       time.Duration // since the worker started
+	Verdict    Verdict
+	LowMemory  bool
+	Unfiltered bool          // the system has refused the worker's seccomp filter
+	Size       int64         // of the copy
+	CPU        time.Duration // since the worker started
 }
 
 // ExitTooSlow is the exit status of a worker whose job has used up CPUMax.

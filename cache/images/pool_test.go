@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 
 func TestBudget(t *testing.T) {
 	for _, c := range []struct{ memory, available, workers, want int64 }{
-		{16384, 8192, 1, 256},
+		{16384, 8192, 1, 1024},
 		{600, 500, 1, 100},
 		{16384, 300, 1, 150},
 		{16384, 1600, 8, 100},

@@ -128,10 +128,7 @@ func (p *process) watch(ctx context.Context, budget int64, done <-chan struct{})
 			return context.Cause(ctx)
 		case <-tick.C:
 		}
-		switch used := p.privateMemory(); {
-		case used > budget && budget == MemoryMax:
-			return TooLarge
-		case used > budget:
+		if p.privateMemory() > budget {
 			return ErrLowMemory
 		}
 	}

@@ -1,6 +1,6 @@
 package worker
 
-// confine.go makes a worker limit itself.
+// confine.go makes a worker limit its own priority and resources.
 
 import (
 	"errors"
@@ -16,8 +16,8 @@ import (
 	"edgecdn/cache/images"
 )
 
-// confine limits this process. It must be called before any input is read.
-func confine() error {
+// limitResources limits this process. It must be called before any input is read.
+func limitResources() error {
 	outOfCPU := make(chan os.Signal, 1)
 	signal.Notify(outOfCPU, unix.SIGXCPU)
 	go func() {
@@ -33,7 +33,7 @@ func confine() error {
 	if _, err := fmt.Sscan(string(statm), &mappedPages); err != nil {
 		return err
 	}
-	// RLIMIT_DATA does not hold a Go program. wazero grows its memory by copying, so it needs thrice the addresses.
+	// RLIMIT_DATA does not hold a Go program. The encoder's memory grows by copying, which takes more addresses.
 	addresses := mappedPages*uint64(os.Getpagesize()) + 3*images.MemoryMax
 	// The runtime has opened its poller for the files above, and needs no further descriptor.
 	return errors.Join(lower(unix.RLIMIT_AS, addresses), lower(unix.RLIMIT_CORE, 0), lower(unix.RLIMIT_NOFILE, 0))

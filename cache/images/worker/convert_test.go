@@ -9,9 +9,12 @@ import (
 	"image/color"
 	"image/draw"
 	"image/jpeg"
+	"io"
 	"runtime"
 	"slices"
 	"testing"
+
+	"github.com/gen2brain/webp"
 
 	"edgecdn/cache/images"
 	"edgecdn/cache/images/imagestest"
@@ -34,7 +37,11 @@ func mustConvert(t *testing.T, file []byte, webP bool, width int64) []byte {
 // decoded returns a file's pixels as a browser shows them, without regard to its metadata.
 func decoded(t *testing.T, file []byte) image.Image {
 	t.Helper()
-	m, _, err := image.Decode(bytes.NewReader(file))
+	decode := formatOf(file).decode
+	if formatOf(file) == formatWebP {
+		decode = func(r io.Reader) (image.Image, error) { return webp.Decode(r) } // libwebp, as in browsers
+	}
+	m, err := decode(bytes.NewReader(file))
 	if err != nil {
 		t.Fatal("the copy cannot be decoded:", err)
 	}
@@ -209,7 +216,7 @@ func TestCopiesKeepTheProfile(t *testing.T) {
 
 func TestLargeProfileSpansSegments(t *testing.T) {
 	profile := append(imagestest.WideProfiles()["p3"], make([]byte, 150_000)...)
-	h, err := readHeader(jpegWithProfile(picture.JPEG(picture.Landscape(8, 8, 1)), profile))
+	h, err := readHeader((&metadata{profile: profile}).addToJPEG(picture.JPEG(picture.Landscape(8, 8, 1))))
 	if err != nil || !bytes.Equal(h.profile, profile) {
 		t.Error("the profile was not read back:", err)
 	}
@@ -258,12 +265,17 @@ func FuzzReadHeader(f *testing.F) {
 	m, p3 := picture.Landscape(8, 8, 1), imagestest.WideProfiles()["p3"]
 	f.Add(imagestest.Turned(imagestest.WithProfile(picture.JPEG(m), p3), 6))
 	f.Add(imagestest.WithChunk(imagestest.WithProfile(imagestest.PNG(m), p3), "eXIf", []byte("II*\x00\x08\x00\x00\x00")))
+	credited := metadata{profile: p3, credits: credits{artist: "Ann Example", rights: "none"}}
+	f.Add(credited.addToPNG(imagestest.PNG(m)))
+	f.Add(credited.addToWebP(webPFile(m, webp.Options{}), m.Rect.Size(), true))
+	f.Add(imagestest.WithSegment(picture.JPEG(m), markerAPP13, photoshopResources("\x1c\x02\x50\x00\x03Ann")))
+	f.Add(imagestest.WithProfile(picture.JPEG(image.NewGray(m.Rect)), greyProfile(linearCurve)))
 	f.Fuzz(func(t *testing.T, file []byte) {
 		h, err := readHeader(file)
 		if _, isVerdict := errors.AsType[images.Verdict](err); isVerdict {
 			return
 		}
-		if size := h.scaled(5); err != nil || !size.Sub(image.Pt(1, 1)).In(image.Rectangle{Max: h.size}) {
+		if size := h.scaled(5, 7); err != nil || !size.Sub(image.Pt(1, 1)).In(image.Rectangle{Max: h.size}) {
 			t.Errorf("%v became %v, error %v: want a verdict, or a size within the original's", h.size, size, err)
 		}
 	})

@@ -4,52 +4,66 @@ package worker
 
 import (
 	"bytes"
-	"compress/zlib"
-	"encoding/binary"
 	"image"
 	"image/color"
 	"image/jpeg"
 	"image/png"
 	"io"
 
+	"golang.org/x/image/webp"
+
 	"edgecdn/cache/images"
 	"edgecdn/request/route"
 )
 
-const (
-	pngSignature    = "\x89PNG\r\n\x1a\n"
-	exifLabel       = "Exif\x00\x00"
-	profileLabel    = "ICC_PROFILE\x00"
-	profileBytesMax = 1 << 20
+// A format is a kind of original. Package image would also find the decoder that the encoder's module registers.
+type format struct {
+	decodeConfig func(io.Reader) (image.Config, error)
+	decode       func(io.Reader) (image.Image, error)
+	readMetadata func(h *header, file []byte) error
+}
+
+var (
+	formatJPEG = &format{jpeg.DecodeConfig, jpeg.Decode, (*header).readJPEG}
+	formatPNG  = &format{png.DecodeConfig, png.Decode, (*header).readPNG}
+	formatWebP = &format{webp.DecodeConfig, decodeWebP, (*header).readWebP}
 )
 
-// The markers of JPEG segments.
-const (
-	markerBaseline    = 0xc0
-	markerExtended    = 0xc1
-	markerProgressive = 0xc2
-	markerScan        = 0xda
-	markerEXIF        = 0xe1
-	markerProfile     = 0xe2
-)
+// formatOf goes by the first bytes, as a browser does. A file of an unknown kind fails as a JPEG file.
+func formatOf(file []byte) *format {
+	switch {
+	case bytes.HasPrefix(file, []byte(pngSignature)):
+		return formatPNG
+	case bytes.HasPrefix(file, []byte("RIFF")):
+		return formatWebP
+	}
+	return formatJPEG
+}
+
+// metadata is all that a copy keeps besides its pixels.
+type metadata struct {
+	profile []byte // an ICC profile, or nil for sRGB
+	credits credits
+}
 
 // header describes an original.
 type header struct {
-	isPNG, isGrey bool
+	metadata
+	format        *format
 	size          image.Point // before it is turned
 	orientation   int         // of EXIF, from 1 to 8; 0 if the file has none
-	profile       []byte      // an ICC profile, or nil for sRGB
+	shownWidth    int         // if EXIF makes browsers show the image at another size; before it is turned
 	bytesPerPixel float64     // what the decoder needs
+	isLossless    bool
+	isGrey        bool
+	mayHaveAlpha  bool
+	hasGainMap    bool // which makes the image brighter on an HDR screen
 }
 
 // readHeader returns a Verdict if the file must stay as it is.
 func readHeader(file []byte) (*header, error) {
-	h := &header{isPNG: bytes.HasPrefix(file, []byte(pngSignature))}
-	decodeConfig, readMetadata := jpeg.DecodeConfig, h.readJPEG
-	if h.isPNG {
-		decodeConfig, readMetadata = png.DecodeConfig, h.readPNG
-	}
-	config, err := decodeConfig(bytes.NewReader(file))
+	h := &header{format: formatOf(file)}
+	config, err := h.format.decodeConfig(bytes.NewReader(file))
 	switch {
 	case err != nil || min(config.Width, config.Height) < 1:
 		return nil, images.Damaged
@@ -59,178 +73,29 @@ func readHeader(file []byte) (*header, error) {
 		return nil, images.UnusualColours
 	}
 	h.size = image.Pt(config.Width, config.Height)
-	if err := readMetadata(file); err != nil {
+	if err := h.format.readMetadata(h, file); err != nil {
 		return nil, err
 	}
-	if isCommonSRGB(h.profile) {
-		h.profile = nil
-	}
-	if h.profile != nil && (h.isGrey || !isRGBProfile(h.profile)) {
-		return nil, images.UnusualColours
+	h.profile, err = profileForCopy(h.profile, h.isGrey)
+	if err != nil {
+		return nil, err
 	}
 	return h, nil
 }
 
-// isCommonSRGB recognises the profile that most programs embed. Its name alone would also match linear variants.
-func isCommonSRGB(profile []byte) bool {
-	return len(profile) == 3144 && bytes.Contains(profile, []byte("sRGB IEC61966-2.1"))
-}
-
-func isRGBProfile(profile []byte) bool {
-	return len(profile) >= 20 && len(profile) <= profileBytesMax && string(profile[16:20]) == "RGB "
-}
-
-// readJPEG reads the segments before the first scan.
-func (h *header) readJPEG(file []byte) error {
-	profileParts := 0
-	for rest := file[2:]; len(rest) >= 4 && rest[0] == 0xff; {
-		marker, end := rest[1], 2+int(binary.BigEndian.Uint16(rest[2:]))
-		switch {
-		case marker == markerScan:
-			return nil
-		case marker == 0xff: // padding
-			rest = rest[1:]
-			continue
-		case end < 4 || end > len(rest):
-			return images.Damaged
-		}
-		data := rest[4:end]
-		rest = rest[end:]
-		switch {
-		case marker == markerBaseline || marker == markerExtended || marker == markerProgressive:
-			h.readFrame(data, marker == markerProgressive)
-		case marker == markerEXIF && h.orientation == 0 && bytes.HasPrefix(data, []byte(exifLabel)):
-			h.orientation = orientationOf(data[len(exifLabel):])
-		case marker == markerProfile && bytes.HasPrefix(data, []byte(profileLabel)):
-			part := data[len(profileLabel):] // its number, the number of parts, and the bytes
-			profileParts++
-			if len(part) < 2 || int(part[0]) != profileParts {
-				return images.UnusualMetadata
-			}
-			h.profile = append(h.profile, part[2:]...)
-		}
-	}
-	return images.Damaged
-}
-
-// readFrame reads the number of components, and how much finer the first is sampled than the others.
-func (h *header) readFrame(data []byte, isProgressive bool) {
-	if len(data) < 8 {
-		return
-	}
-	components, sampling := data[5], data[7]
-	h.isGrey = components == 1
-	h.bytesPerPixel = 1 + float64(components-1)/float64(max(1, (sampling>>4)*(sampling&15)))
-	if isProgressive {
-		h.bytesPerPixel *= 5 // also an int32 for each coefficient
-	}
-}
-
-// readPNG reads all chunks.
-func (h *header) readPNG(file []byte) error {
-	const frameBytes = 12 // length, type and checksum
-	var isSRGB, hasOwnColours bool
-	for rest := file[len(pngSignature):]; len(rest) >= frameBytes; {
-		length := int(binary.BigEndian.Uint32(rest))
-		if length > len(rest)-frameBytes {
-			break // the decoder judges it
-		}
-		kind, data := string(rest[4:8]), rest[8:8+length]
-		rest = rest[frameBytes+length:]
-		switch {
-		case kind == "IHDR" && length == 13:
-			depth, colourType, interlaced := data[8], data[9], data[12]
-			h.isGrey = colourType&2 == 0
-			h.bytesPerPixel = 4 * float64(1+depth/16) * float64(1+interlaced)
-		case kind == "acTL":
-			return images.Animated
-		case kind == "cICP":
-			return images.UnusualColours
-		case kind == "eXIf" && orientationOf(data) != upright: // only some browsers turn a PNG
-			return images.UnusualMetadata
-		case kind == "sRGB":
-			isSRGB = true
-		case kind == "gAMA":
-			hasOwnColours = hasOwnColours || !isNear(data, 45455)
-		case kind == "cHRM":
-			hasOwnColours = hasOwnColours || !isNear(data, 31270, 32900, 64000, 33000, 30000, 60000, 15000, 6000)
-		case kind == "iCCP":
-			if err := h.readPNGProfile(data); err != nil {
-				return err
-			}
-		}
-	}
-	if hasOwnColours && !isSRGB && h.profile == nil {
-		return images.UnusualColours
-	}
-	return nil
-}
-
-// isNear reports whether a chunk has about these numbers, which are those of sRGB in units of 0.00001.
-func isNear(data []byte, want ...int) bool {
-	const tolerance = 100
-	if len(data) != 4*len(want) {
-		return false
-	}
-	for i, n := range want {
-		difference := int(binary.BigEndian.Uint32(data[4*i:])) - n
-		if max(difference, -difference) > tolerance {
-			return false
-		}
-	}
-	return true
-}
-
-func (h *header) readPNGProfile(data []byte) error {
-	if h.profile != nil {
-		return images.UnusualMetadata
-	}
-	_, compressed, _ := bytes.Cut(data, []byte{0, 0}) // after the name and the method
-	r, err := zlib.NewReader(bytes.NewReader(compressed))
-	if err == nil {
-		h.profile, err = io.ReadAll(io.LimitReader(r, profileBytesMax+1))
-	}
-	if err != nil {
-		return images.UnusualMetadata
-	}
-	return nil
-}
-
-// orientationOf returns the orientation in EXIF data. Like a browser, it takes an invalid one for upright.
-func orientationOf(tiff []byte) int {
-	const entryBytes, tagOrientation, typeShort = 12, 0x112, 3
-	if len(tiff) < 8 {
-		return upright
-	}
-	var order binary.ByteOrder = binary.BigEndian
-	if tiff[0] == 'I' {
-		order = binary.LittleEndian
-	}
-	start := int(order.Uint32(tiff[4:]))
-	if start+2 > len(tiff) {
-		return upright
-	}
-	entries := tiff[start+2:]
-	for i := range min(int(order.Uint16(tiff[start:])), len(entries)/entryBytes) {
-		entry := entries[i*entryBytes:]
-		value := int(order.Uint16(entry[8:]))
-		if order.Uint16(entry) == tagOrientation && order.Uint16(entry[2:]) == typeShort && value < len(turns) {
-			return max(value, upright)
-		}
-	}
-	return upright
-}
-
-// scaled returns the size, before turning, at which the upright image is at most width wide. A width of 0 keeps the
-// size.
-func (h *header) scaled(width int) image.Point {
-	shown := h.size.X
+// scaled returns the size, before turning, at which the upright image is at most width wide and height high. A bound
+// of 0 is none.
+func (h *header) scaled(width, height int) image.Point {
 	if turns[h.orientation].transposes {
-		shown = h.size.Y
+		width, height = height, width
 	}
-	if width == 0 || width >= shown {
-		return h.size
+	to, from := 1, 1 // the scale, as a fraction
+	if width > 0 && width < h.size.X {
+		to, from = width, h.size.X
 	}
-	scale := func(side int) int { return max(1, (side*width+shown/2)/shown) }
+	if height > 0 && height*from < h.size.Y*to {
+		to, from = height, h.size.Y
+	}
+	scale := func(side int) int { return max(1, (side*to+from/2)/from) }
 	return image.Pt(scale(h.size.X), scale(h.size.Y))
 }

@@ -3,6 +3,7 @@ package worker
 // pixels.go moves pixels between the forms of the decoders and the encoder.
 
 import (
+	"bytes"
 	"image"
 	"image/color"
 	"image/draw"
@@ -58,6 +59,13 @@ func copyRows(out *image.NRGBA, m image.Image, top int) {
 		draw.Draw((*image.RGBA)(out), out.Rect, m, image.Pt(0, top), draw.Src)
 	case *image.NRGBA:
 		copy(out.Pix, m.Pix[top*m.Stride:])
+	case *image.NYCbCrA:
+		draw.Draw((*image.RGBA)(out), out.Rect, &m.YCbCr, image.Pt(0, top), draw.Src)
+		for y := range out.Rect.Dy() {
+			for x, alpha := range m.A[(top+y)*m.AStride:][:out.Rect.Dx()] {
+				out.Pix[y*out.Stride+4*x+3] = alpha
+			}
+		}
 	case *image.Paletted:
 		var palette [256][4]byte
 		for i, entry := range m.Palette {
@@ -73,7 +81,7 @@ func copyRows(out *image.NRGBA, m image.Image, top int) {
 }
 
 // planes returns m in the form of lossy WebP: BT.601 with limited range, and one colour for four pixels. The encoder
-// needs a third of the memory that it would for RGBA. It expects the planes in one array, as NewNYCbCrA makes them.
+// needs a third of the memory that it would for RGBA.
 func planes(m *image.NRGBA) *image.NYCbCrA {
 	out := image.NewNYCbCrA(m.Rect, image.YCbCrSubsampleRatio420)
 	width, height := m.Rect.Dx(), m.Rect.Dy()
@@ -92,9 +100,51 @@ func planes(m *image.NRGBA) *image.NYCbCrA {
 				}
 			}
 			at := out.COffset(left, top)
-			out.Cb[at] = uint8(((-9714*r-19070*g+28784*b)/weights + 257<<15) >> 16)
-			out.Cr[at] = uint8(((28784*r-24103*g-4681*b)/weights + 257<<15) >> 16)
+			out.Cb[at], out.Cr[at] = chroma(r, g, b, weights)
 		}
 	}
 	return out
+}
+
+// chroma returns Cb and Cr of a colour whose channels are multiplied by weight.
+func chroma(r, g, b, weight int) (cb, cr uint8) {
+	cb = uint8(((-9714*r-19070*g+28784*b)/weight + 257<<15) >> 16)
+	cr = uint8(((28784*r-24103*g-4681*b)/weight + 257<<15) >> 16)
+	return cb, cr
+}
+
+// coloursFade reports whether halved, the planes of m, has lost coloured text or lines. Even a sharp photograph has few
+// pixels whose colour differs that much from their neighbours.
+func coloursFade(m *image.NRGBA, halved *image.NYCbCrA) bool {
+	const visibleError, pixelsPerFaded = 50, 200
+	distance := func(a, b uint8) int { return int(max(a, b) - min(a, b)) }
+	faded := 0
+	for y := range m.Rect.Dy() {
+		for x := range m.Rect.Dx() {
+			p, at := m.Pix[y*m.Stride+4*x:][:3], y/2*halved.CStride+x/2
+			cb, cr := chroma(int(p[0]), int(p[1]), int(p[2]), 1)
+			if distance(cb, halved.Cb[at])+distance(cr, halved.Cr[at]) > visibleError {
+				faded++
+			}
+		}
+	}
+	return faded*pixelsPerFaded > m.Rect.Dx()*m.Rect.Dy()
+}
+
+// isDrawing reports whether most pixels repeat their left neighbour, in a sample of the rows.
+func isDrawing(m image.Image) bool {
+	const rowStep = 7
+	size := m.Bounds().Size()
+	row := image.NewNRGBA(image.Rect(0, 0, size.X, 1))
+	var pixels, repeated int
+	for y := 0; y < size.Y; y += rowStep {
+		copyRows(row, m, y)
+		pixels += size.X
+		for at := 4; at < len(row.Pix); at += 4 {
+			if bytes.Equal(row.Pix[at-4:at], row.Pix[at:at+4]) {
+				repeated++
+			}
+		}
+	}
+	return 2*repeated > pixels
 }

@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"image"
 	"io"
+	"log/slog"
 	"math/rand/v2"
 	"os"
 	"os/exec"
@@ -28,7 +29,6 @@ import (
 	"edgecdn/cache/images"
 	"edgecdn/cache/images/imagestest"
 	"edgecdn/internal/picture"
-	"edgecdn/internal/testlevel"
 	"edgecdn/request/route"
 )
 
@@ -40,6 +40,9 @@ func TestMain(m *testing.M) {
 	switch {
 	case slices.Contains(os.Args, images.WorkerFlag):
 		os.Exit(serve())
+	case slices.Contains(os.Args, confinedFlag):
+		reportConfinedCalls(os.Args[2])
+		return
 	case slices.Contains(os.Args, idleFlag):
 		os.Exit(Main())
 	}
@@ -52,10 +55,12 @@ type testPool struct {
 	available atomic.Int64
 }
 
-func newPool(t *testing.T) *testPool {
+func newPool(t *testing.T) *testPool { return newPoolWithMemory(t, 4<<30) }
+
+func newPoolWithMemory(t *testing.T, memory int64) *testPool {
 	p := &testPool{t: t}
 	p.available.Store(4 << 30)
-	p.Pool = images.NewPool(images.Config{Workers: 1, Memory: 4 << 30, Available: p.available.Load})
+	p.Pool = images.NewPool(images.Config{Workers: 1, Memory: memory, Available: p.available.Load, Log: slog.Default()})
 	t.Cleanup(func() {
 		p.Close()
 		if left := imagestest.Workers(os.Getpid()); len(left) > 0 {
@@ -85,7 +90,7 @@ func (p *testPool) mustConvert() int {
 	return workers[0]
 }
 
-// startWorker returns the only worker. Its job is too damaged to make it compile the encoder.
+// startWorker returns the only worker. Its job is damaged, and so takes no time.
 func (p *testPool) startWorker() int {
 	p.t.Helper()
 	err := p.convert(p.t.Context(), io.Discard, []byte("no image"))
@@ -148,6 +153,9 @@ func TestWorkerIsConfined(t *testing.T) {
 		if limits := procFile(worker, "limits"); !regexp.MustCompile(want).MatchString(limits) {
 			t.Errorf("want %q in:\n%s", want, limits)
 		}
+	}
+	if status := procFile(worker, "status"); !strings.Contains(status, "Seccomp:\t2") {
+		t.Errorf("want a seccomp filter in:\n%s", status)
 	}
 	if score := procFile(worker, "oom_score_adj"); score != "1000\n" {
 		t.Errorf("oom_score_adj is %q, want 1000", score)
@@ -244,15 +252,11 @@ func TestNoiseIsStoppedAtItsBudget(t *testing.T) {
 	}
 	file := noise(1700, 1700)
 	h, _ := readHeader(file)
-	estimate := h.memoryFor(jobFor(file, true, 0), h.size)
+	estimate := conversion{h, jobFor(file, true, 0)}.memoryFor(h.size)
 	p := newPool(t)
 	p.available.Store(2 * estimate)
 	p.wantStopped(file, images.ErrLowMemory)
-}
-
-func TestEightMegapixelsOfNoiseFitNoBudget(t *testing.T) {
-	testlevel.RequireRelease(t)
-	newPool(t).wantStopped(noise(3264, 2448), images.TooLarge)
+	newPoolWithMemory(t, 6*estimate).wantStopped(file, images.TooLarge) // no later budget is larger
 }
 
 func TestNoWorkerStartsWithoutMemory(t *testing.T) {

@@ -1,7 +1,7 @@
 // Package worker is the process that converts images for package images.
 //
-// Go's decoders read the files. The encoder, libwebp, sees only pixels, and runs inside WebAssembly. A worker has the
-// node's user, so its limits protect the node's resources, and are no sandbox.
+// Decoders in Go read the files. The encoder, libwebp translated to Go, sees only pixels. A worker has the node's user,
+// so it gives up nearly all system calls before it reads a file.
 package worker
 
 import (
@@ -26,9 +26,10 @@ func Main() int {
 
 // serve is Main at the priority that the process has.
 func serve() int {
-	err := confine()
+	err := limitResources()
+	isUnfiltered := forbidSystemCalls() != nil // a kernel, container or unit may lack seccomp
 	for err == nil {
-		err = serveJob(os.Stdin, os.Stdout)
+		err = serveJob(os.Stdin, os.Stdout, isUnfiltered)
 	}
 	if err == io.EOF {
 		return 0
@@ -37,7 +38,7 @@ func serve() int {
 	return 1
 }
 
-func serveJob(in io.Reader, out io.Writer) error {
+func serveJob(in io.Reader, out io.Writer, isUnfiltered bool) error {
 	var job images.Request
 	if err := binary.Read(in, binary.NativeEndian, &job); err != nil {
 		return err
@@ -57,7 +58,9 @@ func serveJob(in io.Reader, out io.Writer) error {
 		return err
 	}
 	debug.FreeOSMemory() // before the reply, because the next job may have a smaller budget
-	reply := images.Reply{Verdict: verdict, LowMemory: lowMemory, Size: int64(len(file)), CPU: usedCPU()}
+	reply := images.Reply{
+		Verdict: verdict, LowMemory: lowMemory, Unfiltered: isUnfiltered, Size: int64(len(file)), CPU: usedCPU(),
+	}
 	if err := binary.Write(out, binary.NativeEndian, reply); err != nil {
 		return err
 	}
