@@ -9,13 +9,24 @@ import (
 	"testing"
 )
 
+// requireNode skips the test unless Node.js 26 or later is installed, with npm.
+func requireNode(t *testing.T) {
+	t.Helper()
+	var major int
+	version, _ := exec.Command("node", "--version").Output()
+	_, _ = fmt.Sscanf(string(version), "v%d", &major)
+	_, err := exec.LookPath("npm")
+	if major < 26 || err != nil {
+		t.Skip("SKIPPED: Node.js 26 with npm is not installed; see https://nodejs.org/")
+	}
+}
+
 // npmProject returns a temporary copy of testdata/npm/NAME with the packages of its
 // package-lock.json installed. node_modules is a link into the user's cache directory,
 // so each lock file is installed once.
 func npmProject(t *testing.T, name string) string {
 	t.Helper()
-	requireProgram(t, "node")
-	requireProgram(t, "npm")
+	requireNode(t)
 	check := func(err error) {
 		t.Helper()
 		if err != nil {

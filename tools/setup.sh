@@ -22,8 +22,6 @@ gpg-agent gpg-agent the test of an apt repository
 systemd-analyze systemd tests of the systemd units'
 full_needs='gcc gcc the race detector
 promtool prometheus tests of the alert rules and dashboards
-node nodejs the check of JavaScript, and tests with clients and servers from npm
-npm npm the check of JavaScript, and tests with clients and servers from npm
 /usr/lib/python3/dist-packages/grpc python3-grpcio tests with the gRPC of Python
 /usr/lib/python3/dist-packages/websockets python3-websockets tests with the WebSockets of Python
 sshd openssh-server tests with ssh
@@ -117,6 +115,9 @@ fi
 if [ "$1" = bench ] && [ ! -e bin/caddy/bin/caddy ]; then
 	micromamba create --yes --quiet --prefix "$PWD/bin/caddy" --override-channels --channel conda-forge caddy=2.11.2 ||
 		echo "SKIPPED: the times of page loads (no Caddy; micromamba installs it, or put it at bin/caddy/bin/caddy)"
+fi
+if [ "$1" = full ] && ! node -e 'process.exit(parseInt(process.versions.node) >= 26 ? 0 : 1)' 2>/dev/null; then
+	echo "SKIPPED: the check of JavaScript, and tests with clients and servers from npm (no Node.js 26; see https://nodejs.org/)"
 fi
 missing | while read -r command package what; do
 	echo "SKIPPED: $what (no $command; Debian package $package)"

@@ -16,11 +16,10 @@ jobs:
   govulncheck:
     runs-on: ubuntu-24.04
     timeout-minutes: 15
-    container: golang:1.26-bookworm
+    container: golang:1.27-bookworm
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
       - run: git config --global --add safe.directory '*'
-      # Scan with the release that go.mod makes users download. If it has advisories, raise the toolchain line.
-      - run: GOTOOLCHAIN=$(sed -n 's/^toolchain //p' go.mod) go run golang.org/x/vuln/cmd/govulncheck@v1.10.0 ./...
+      - run: go run golang.org/x/vuln/cmd/govulncheck@v1.11.0 ./...

@@ -33,16 +33,20 @@ git tag v1.2.3; show`)
 	}
 }
 
-func TestMakefileDownloadsGoOnlyIfTheInstalledOneIsTooOld(t *testing.T) {
-	requirePrograms(t, "make", "go")
-	for minimum, wantDownload := range map[string]bool{"1.26.0": false, "1.999.0": true} {
-		cmd := exec.Command("sh", "-ec", `cp ../../Makefile "$1"; cd "$1"
-printf 'module edgecdn\ngo %s\ntoolchain go1.999.1\n' "$0" >go.mod
-make -s build GOBUILD='go version && :'`, minimum, t.TempDir())
-		cmd.Env = append(os.Environ(), "GOTOOLCHAIN=auto", "GOPROXY=off", "MAKEFLAGS=")
-		out, err := cmd.CombinedOutput()
-		if strings.Contains(string(out), "download") != wantDownload || (err != nil) != wantDownload {
-			t.Errorf("go.mod requires %s: %q, %v; want an attempt to download: %v", minimum, out, err, wantDownload)
+func TestMakefileNamesTheGoThatItNeeds(t *testing.T) {
+	requirePrograms(t, "make")
+	const refusal = "edge needs Go 1.27 or later from https://go.dev/dl/, but "
+	for version, want := range map[string]string{
+		"go1.9":     refusal + "this is Go 1.9.",
+		"go1.26.8":  refusal + "this is Go 1.26.8.",
+		"":          refusal + "no Go is installed.",
+		"go1.27.0":  "make build",
+		"go1.100.1": "make build",
+	} {
+		// The stand-in for go prints the version, whatever its arguments are.
+		out, err := exec.Command("make", "-C", "../..", "help", "GO=echo "+version+"; :").CombinedOutput()
+		if !strings.Contains(string(out), want) || (err != nil) != strings.HasPrefix(want, refusal) {
+			t.Errorf("with %q: got %q and %v, want %q", version, out, err, want)
 		}
 	}
 }

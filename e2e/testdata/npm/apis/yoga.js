@@ -2,7 +2,7 @@
 // max-age, errors too, and X-Count, the number of requests so far.
 import { createServer } from 'node:http'
 import { useAPQ } from '@graphql-yoga/plugin-apq'
-import { useServer } from 'graphql-ws/lib/use/ws'
+import { useServer } from 'graphql-ws/use/ws'
 import { createPubSub, createSchema, createYoga } from 'graphql-yoga'
 import { WebSocketServer } from 'ws'
 
