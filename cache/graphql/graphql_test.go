@@ -72,6 +72,8 @@ func TestRequestsWithoutKey(t *testing.T) {
 		ErrInvalid: {
 			"", "null", "{}", `[{"query":"{a}"}]`, `{"query":"{a}"}{}`, `{"query":1}`, `{"query":"{a}","query":"{b}"}`,
 			`{"query":"{a}","Query":"{b}"}`, `{"query":"{a}","variables":"{}"}`, `{"query":"{a}","variables":{"x":1,"x":2}}`,
+			`{"query":"{a}","variables":{"x":{"y":1,"y":2}}}`, `{"query":"{a}","variables":{"x":"\ud800"}}`,
+			get("{a}") + `&variables={"x":"%ff"}`, get("{a}") + "&operationName=%ff",
 			`{"query":"{a(s:\"\ud800\")}"}`, get("{a(s:\"\xff\")}"), get("{a}") + "&query={b}", "?query={a};x", "?query={a}#x",
 			get("{a}") + "&documentId=1", get("{a}") + "&extensions=" + persistedQueryRequest("{b}"), `?extensions={"persistedQuery":{}}`,
 			get(" "), get("{a"), get("query){(a}"), get(`{a(s:"x)}`), get(`{a(s:"\`), get(`{a(s:"""x")}`), get("{a#\rb\n}"), get("{a#\u2028b\n}"),

@@ -3,16 +3,17 @@
 package graphql
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"encoding/hex"
-	"encoding/json"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"maps"
 	"net/url"
 	"slices"
 	"strings"
+	"unicode/utf8"
 )
 
 // Reasons why a request has no key.
@@ -80,7 +81,7 @@ func ParseGet(query string) (Query, error) {
 	var p parameters
 	for name, list := range values {
 		value, _ := p.field(name)
-		if value == nil || len(list) > 1 {
+		if value == nil || len(list) > 1 || !utf8.ValidString(list[0]) {
 			return Query{}, ErrInvalid
 		}
 		*value = list[0]
@@ -110,9 +111,7 @@ func (p *parameters) parse() (Query, error) {
 	variables, errVariables := readObject(p.variables)
 	extensions, errExtensions := readObject(p.extensions)
 	hash, errHash := persistedHash(extensions["persistedQuery"], p.query)
-	// Different invalid encodings all decode to U+FFFD.
-	lossy := strings.ContainsRune(p.query+p.operationName+p.documentID, '\uFFFD')
-	if errors.Join(errVariables, errExtensions, errHash) != nil || lossy || (p.query+hash == "") == (p.documentID == "") {
+	if errors.Join(errVariables, errExtensions, errHash) != nil || (p.query+hash == "") == (p.documentID == "") {
 		return Query{}, ErrInvalid
 	}
 	delete(extensions, "persistedQuery")
@@ -158,26 +157,23 @@ func digest(text []byte) string {
 }
 
 // readObject returns the members of a JSON object, with white space removed from the values. The order
-// within a value is preserved, because it can be significant, as in a sort order. Unlike
-// json.Unmarshal, it rejects duplicate names. It returns nil for "" and null.
+// within a value is preserved, because it can be significant, as in a sort order. Duplicate names and invalid
+// UTF-8 are refused at any depth, because servers read them differently. The result is nil for "" and null.
 func readObject(text string) (map[string]string, error) {
-	if text == "" || text == "null" {
+	if text == "" {
 		return nil, nil
 	}
-	var compact bytes.Buffer
-	if json.Compact(&compact, []byte(text)) != nil {
+	object := jsontext.Value(text)
+	var values map[string]jsontext.Value
+	if object.Compact() != nil || json.Unmarshal(object, &values) != nil {
 		return nil, ErrInvalid
 	}
-	decoder := json.NewDecoder(&compact)
-	if open, _ := decoder.Token(); open != json.Delim('{') {
-		return nil, ErrInvalid
+	if values == nil {
+		return nil, nil
 	}
-	members := map[string]string{}
-	for decoder.More() {
-		token, _ := decoder.Token() // the syntax has been checked
-		name, _ := token.(string)
-		var value json.RawMessage
-		if !isName(name) || members[name] != "" || decoder.Decode(&value) != nil {
+	members := make(map[string]string, len(values))
+	for name, value := range values {
+		if !isName(name) {
 			return nil, ErrInvalid
 		}
 		members[name] = string(value)
