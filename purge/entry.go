@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"time"
+	"uuid"
 
 	"edgecdn/cache/purged"
 )
@@ -17,31 +18,15 @@ import (
 type ID [16]byte
 
 // String returns the standard 36-character form, which sorts in the same order as the ID.
-func (id ID) String() string {
-	var b [36]byte
-	at := 0
-	for i, c := range id {
-		if i == 4 || i == 6 || i == 8 || i == 10 {
-			b[at] = '-'
-			at++
-		}
-		hex.Encode(b[at:], []byte{c})
-		at += 2
-	}
-	return string(b[:])
-}
+func (id ID) String() string { return uuid.UUID(id).String() }
 
 // ParseID parses an ID. It accepts only the exact form that String returns.
 func ParseID(text string) (ID, bool) {
-	var id ID
-	if len(text) != 36 || text[8] != '-' || text[13] != '-' || text[18] != '-' || text[23] != '-' {
-		return id, false
-	}
-	plain := text[:8] + text[9:13] + text[14:18] + text[19:23] + text[24:]
-	if _, err := hex.Decode(id[:], []byte(plain)); err != nil || id.String() != text {
+	id, err := uuid.Parse(text)
+	if err != nil || id.String() != text {
 		return ID{}, false
 	}
-	return id, true
+	return ID(id), true
 }
 
 // MarshalText implements encoding.TextMarshaler.
