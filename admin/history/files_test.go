@@ -94,3 +94,11 @@ func TestOldestDaysAreDeleted(t *testing.T) {
 	complete := p.Report(t.Context(), Query{Since: utc(2 * daySeconds), Until: utc(9 * daySeconds)})
 	check(t, "a note for a period that has records", complete.Nodes[0].RecordsSince.IsZero(), true)
 }
+
+func TestRecordsThatBeginOnThePeriodsFirstDay(t *testing.T) {
+	p := newProcess(t, t.TempDir())
+	const first = daySeconds + 9*intervalSeconds
+	p.writeFile(daySeconds, totalsFile, oneByte(first))
+	report := p.Report(t.Context(), Query{Since: utc(daySeconds), Until: utc(9 * daySeconds)})
+	check(t, "the first record", report.Nodes[0].RecordsSince, utc(first))
+}

@@ -47,6 +47,7 @@ func TestKillLosesOnlyTheCurrentInterval(t *testing.T) {
 
 func TestTwoProcessesAddUp(t *testing.T) {
 	story(t, func(t *testing.T, old *process) {
+		began := time.Now().UTC().Truncate(interval)
 		old.serve("a.test", "c", 7)
 		old.HandOver()
 		p := startProcess(t, old.cfg.Dir)
@@ -58,8 +59,7 @@ func TestTwoProcessesAddUp(t *testing.T) {
 		}
 		check(t, "bytes while both run", p.all().Bytes, 111107)
 		old.stop()
-		today := time.Now().UTC().Truncate(day)
-		want := Node{Name: "a", RecordsSince: today, Counts: Counts{Requests: 23, Bytes: 111107}, PeerBytes: 23}
+		want := Node{Name: "a", RecordsSince: began, Counts: Counts{Requests: 23, Bytes: 111107}, PeerBytes: 23}
 		check(t, "node", p.all().Nodes, []Node{want})
 	})
 }
@@ -226,7 +226,7 @@ func TestLimitedTokenSeesOnlyItsHosts(t *testing.T) {
 	own := Counts{Requests: 1, Bytes: 200}
 	check(t, "series", series, own)
 	check(t, "hosts", r.Hosts, []Host{{"www.own.test", own}})
-	check(t, "nodes", r.Nodes, []Node{{Name: "a", Counts: own}})
+	check(t, "nodes", r.Nodes, []Node{{Name: "a", RecordsSince: p.all().Nodes[0].RecordsSince, Counts: own}})
 	check(t, "rows", append(r.Top["requests"], r.Top["client-bytes"]...), []Row{{Key: "ours", Count: 200}})
 	check(t, "problems", r.Problems, nil)
 }

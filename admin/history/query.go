@@ -3,6 +3,7 @@ package history
 import (
 	"context"
 	"errors"
+	"math"
 	"slices"
 	"time"
 
@@ -67,6 +68,7 @@ func (h *History) answerLocally(ctx context.Context, q *Query) answer {
 		inMemory := append(slices.Clone(h.unwritten), h.current(false))
 		h.mu.Unlock()
 		for _, r := range inMemory {
+			s.noteStart(r)
 			s.add(r)
 		}
 		return h.dir.withFiles(func(files []file) error { return s.addFiles(ctx, &h.dir, files) })
@@ -90,11 +92,11 @@ type scan struct {
 	top    map[string]ranking
 	hosts  []Host // a buffer
 
-	recordsSince time.Time // see Node
+	firstStart int64 // of all the node's records
 }
 
 func newScan(q *Query) *scan {
-	s := &scan{query: q, period: intervalsOf(q.Since, q.Until), top: map[string]ranking{}}
+	s := &scan{query: q, period: intervalsOf(q.Since, q.Until), top: map[string]ranking{}, firstStart: math.MaxInt64}
 	s.series = s.period.newSeries()
 	s.sum.add(&record{span: s.period})
 	for _, list := range q.Lists {
@@ -105,8 +107,8 @@ func newScan(q *Query) *scan {
 
 func (s *scan) addFiles(ctx context.Context, d *directory, files []file) error {
 	oldest := slices.IndexFunc(files, func(f file) bool { return f.kind == totalsFile })
-	if oldest >= 0 && files[oldest].day.Start > s.period.Start {
-		s.recordsSince = utc(files[oldest].day.Start)
+	if oldest >= 0 {
+		s.noteFirstRecord(ctx, d, files[oldest])
 	}
 	for _, f := range files {
 		if !f.day.overlaps(s.period) || (f.kind == listsFile && len(s.top) == 0) {
@@ -124,6 +126,19 @@ func (s *scan) addFiles(ctx context.Context, d *directory, files []file) error {
 		}
 	}
 	return context.Cause(ctx)
+}
+
+func (s *scan) noteStart(r *record) { s.firstStart = min(s.firstStart, r.Start) }
+
+// noteFirstRecord finds the first record of the oldest file. Its day is precise enough if the period begins later.
+func (s *scan) noteFirstRecord(ctx context.Context, d *directory, oldest file) {
+	if oldest.day.End > s.period.Start {
+		unreadable, err := d.read(ctx, oldest, s.noteStart)
+		if err == nil && unreadable == 0 {
+			return
+		}
+	}
+	s.noteStart(&record{span: oldest.day})
 }
 
 func (s *scan) add(r *record) {
@@ -164,7 +179,9 @@ func (s *scan) toAnswer(ongoing []Problem) answer {
 	r := s.sum.toRecord()
 	a := answer{Covered: r.span, Hosts: r.hosts, PeerBytes: r.peerBytes, Unreadable: r.unreadable, Series: s.series, Top: map[string][]Row{}, Problems: r.problems, Events: r.events}
 	a.Origins = &r.originUsage
-	a.RecordsSince = s.recordsSince
+	if s.firstStart > s.period.Start {
+		a.RecordsSince = utc(s.firstStart)
+	}
 	for name, list := range s.top {
 		a.Top[name] = list.keepFirst(keysPerQuery)
 	}

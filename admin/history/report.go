@@ -46,7 +46,7 @@ type Node struct {
 	// Missing is why the node is not included. Unreadable counts the records that it had to skip.
 	Missing    string `json:"missing,omitempty"`
 	Unreadable uint64 `json:"unreadable_records,omitempty"`
-	// RecordsSince is the first day for which the node has records, if the period begins earlier.
+	// RecordsSince is the start of the node's first record, if the period begins earlier.
 	RecordsSince time.Time `json:"records_since,omitzero"`
 	Counts
 	PeerBytes uint64 `json:"peer_bytes"`

@@ -3,6 +3,7 @@ package main
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"edgecdn/admin/history"
 )
@@ -12,11 +13,13 @@ func TestUsageCSVHasNoFormulasAndNamesAbsentNodes(t *testing.T) {
 	err := printUsageCSV(&out, &history.Report{Nodes: []history.Node{
 		{Name: "-a", PeerBytes: 9, Hosts: []history.Host{{Name: "=1,\"\x1b\n;@x", Counts: history.Counts{Requests: 1, Bytes: 1 << 60}}}},
 		{Name: "b", Missing: "silent"},
+		{Name: "c", RecordsSince: time.Date(2026, 12, 1, 9, 5, 0, 0, time.UTC)},
 	}})
 	const want = `since,until,node,host,requests,hits,status_4xx,status_5xx,bytes,peer_bytes,note
 '-a,"'=1,""%1B%0A%3B@x",1,0,0,0,1152921504606846976,0,
 '-a,,0,0,0,0,0,9,
 b,,0,0,0,0,0,0,not included: silent
+c,,0,0,0,0,0,0,no records before 2026-12-01 09:05 UTC
 `
 	if got := strings.ReplaceAll(out.String(), "0001-01-01T00:00:00Z,", ""); got != want || err != nil {
 		t.Errorf("got %v\n%swant\n%s", err, got, want)
