@@ -66,7 +66,7 @@ func (v *View) respond(q *query) (a response) {
 	}
 	if q.Overview != nil {
 		state, endpoints := v.cfg.State()
-		a.Traffic, a.State, a.Endpoints = v.history.traffic(), &state, firstN(endpoints, endpointsShownMax)
+		a.Traffic, a.State, a.Endpoints = v.history.traffic(q.Overview.Host), &state, firstN(endpoints, endpointsShownMax)
 		a.Top = map[string][]Row{}
 		for list, name := range ListNames {
 			if slices.Contains(q.Overview.Lists, name) {

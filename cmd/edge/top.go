@@ -23,7 +23,7 @@ import (
 type topCmd struct {
 	nodeFlags `embed:""`
 	By        string `default:"fetches" enum:"fetches,requests,bytes,errors,reasons,clients,client-bytes,agents,referrers" help:"What to rank: paths by fetches, requests, bytes or errors; or reasons, clients, client-bytes, agents or referrers."`
-	Host      string `help:"Restrict the top list to this host."`
+	Host      string `help:"Restrict the top list to this host, and show the host even if it is not among the busiest."`
 	Once      bool   `help:"Print once and exit. This is the default without a terminal."`
 	JSON      bool   `name:"json" help:"Print once, as JSON."`
 
@@ -112,7 +112,10 @@ func (c *topCmd) print(stdout io.Writer, o *view.Overview, noListReason string, 
 	printNodeTraffic(w, o.Nodes, rows)
 	w.printRow()
 	w.printRow(headingWithCount("HOST", rows, len(o.Hosts)), "REQUESTS/S", "FROM CACHE", "OUT/S", "ERRORS/S")
-	for _, h := range o.Hosts[:min(len(o.Hosts), rows)] {
+	for i, h := range o.Hosts {
+		if i >= rows && !strings.EqualFold(h.Name, c.Host) {
+			continue
+		}
 		w.printRow(h.Name, oneDecimal(h.Rate), percent(h.HitRatio+h.SharedRatio), formatBytes(int64(h.ByteRate)), oneDecimal(h.ErrorRate))
 	}
 	w.printRow()
