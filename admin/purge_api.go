@@ -96,6 +96,9 @@ func (s *Server) postPurge(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	s.recordPurge(r, p, receipt.ID, status)
+	if p.Kind == purge.Host {
+		s.setOtherNames(w, r, hostsOf(p.Targets)...)
+	}
 	self := purgesPath + "/" + receipt.ID.String()
 	w.Header().Set("Location", self)
 	if status == http.StatusOK {

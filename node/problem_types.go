@@ -200,3 +200,13 @@ var limitProblemTypes = func() map[*limit]*view.ProblemType {
 	}
 	return types
 }()
+
+// The files of sites.
+var (
+	siteFileUnusable = addToTable(view.AreaNodes, "site-file-unusable", view.Critical,
+		"cannot use NAME",
+		"Restore the file or folder, and run `edge reload`.")
+	siteFileReplaced = addToTable(view.AreaNodes, "site-file-substituted", view.Warning,
+		"other content stands in for NAME",
+		"Restore the file, and run `edge reload`. The next process will not have its last content.")
+)

@@ -106,6 +106,9 @@ func (n *node) startSuccessor(ctx context.Context) (*handover.Successor, error) 
 	if r.predecessor.DrainingCount() >= drainingProcessesMax {
 		return nil, fmt.Errorf("%d old processes are still finishing requests: try again after server.limits.drain_timeout", drainingProcessesMax)
 	}
+	if err := n.reloader.CheckNewSiteFiles(); err != nil {
+		return nil, err
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	next, err := handover.Start(ctx, r.executablePath, &r.sockets, cacheDirectories(n.reloader.Current()), func() {

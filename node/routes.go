@@ -12,9 +12,10 @@ import (
 // routes owns the route table, which each reload replaces. Other components get its methods as hooks, so that they
 // always ask the current table. The steps of a reload do not belong here, but in apply.go.
 type routes struct {
-	table   atomic.Pointer[route.Table]
-	checked atomic.Pointer[checkedRoutes] // nil outside a reload
-	stats   route.Stats                   // shared by all tables
+	table     atomic.Pointer[route.Table]
+	checked   atomic.Pointer[checkedRoutes] // nil outside a reload
+	siteFiles siteFileTolerance
+	stats     route.Stats // shared by all tables
 }
 
 // checkedRoutes carries the route table from checkConfig to apply, because compiling thousands of hosts
@@ -42,7 +43,12 @@ func (r *routes) tableFor(cfg *config.Config) (*route.Table, error) {
 	if checked := r.checked.Swap(nil); checked != nil && checked.cfg == cfg {
 		return checked.table, nil
 	}
-	return route.NewTable(cfg.Hosts)
+	return r.load(cfg)
+}
+
+// load compiles the table that is to replace the current table, if there is any.
+func (r *routes) load(cfg *config.Config) (*route.Table, error) {
+	return route.LoadTable(cfg.Hosts, r.current(), r.siteFiles.allows)
 }
 
 func (r *routes) match(host, target string) (*route.Route, error) {
@@ -54,6 +60,8 @@ func (r *routes) withoutToken(url string) string { return r.current().WithoutTok
 func (r *routes) maskSignatures(url string) string { return r.current().MaskSignatures(url) }
 
 func (r *routes) secrets(host string) route.Secrets { return r.current().Secrets(host) }
+
+func (r *routes) namesOf(name string) []string { return r.current().NamesOf(name) }
 
 func (r *routes) clientCA(name string) string { return r.current().ClientCA(name) }
 

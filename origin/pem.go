@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"edgecdn/internal/pemfile"
+	"edgecdn/internal/sitefile"
 )
 
 // pemFiles are the contents of the files that a configuration names.
@@ -46,6 +47,7 @@ func newPEMFile(file pemfile.File) pemFile {
 type pemReader struct {
 	files    map[string]pemFile // by name
 	previous map[string]pemFile // of the active configuration, whose unchanged origins stay
+	faults   []sitefile.Fault   // those that were tolerated
 }
 
 func (r *pemReader) read(name string) (pemFile, error) {

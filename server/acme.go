@@ -76,7 +76,7 @@ func (s *Server) CertificateFiles() (all []certs.Status) {
 	if set.isDevelopment {
 		source = certs.SourceDevelopment
 	}
-	for _, p := range set.pairs {
+	for p := range set.loadedPairs {
 		all = append(all, certs.Describe(certificateStatusOf(p.certificate).Name, source, p.certificate.Leaf))
 	}
 	return all

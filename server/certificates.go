@@ -10,6 +10,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"iter"
 	"log/slog"
 	"net"
 	"path/filepath"
@@ -19,6 +20,7 @@ import (
 
 	"edgecdn/internal/filechange"
 	"edgecdn/internal/pemfile"
+	"edgecdn/internal/sitefile"
 	"edgecdn/server/certs"
 )
 
@@ -35,7 +37,8 @@ type keyPair struct {
 	changeDetector *filechange.Detector  // nil for the development certificate
 	fileVersions   [2]filechange.Version // of the Cert and Key files
 	fileDigests    [2][sha256.Size]byte
-	certificate    *tls.Certificate
+	certificate    *tls.Certificate // nil if the files have never been loaded
+	fault          *sitefile.Fault  // set if the configuration was loaded without the files
 }
 
 // certificateSet is an immutable set of certificates, indexed by name.
@@ -51,7 +54,9 @@ type certificateSet struct {
 
 // loadCertificates reads the configured key pairs, or generates a development certificate. It reuses
 // the unchanged certificates of previous, which may be nil.
-func loadCertificates(config Config, previous *certificateSet, log *slog.Logger) (*certificateSet, error) {
+func loadCertificates(config Config, previous *certificateSet, tolerance sitefile.Tolerance,
+	log *slog.Logger,
+) (*certificateSet, error) {
 	if len(config.TLS.Certificates) == 0 && !config.TLS.ACME.Enabled() {
 		return developmentCertificateSet(config, log)
 	}
@@ -63,18 +68,57 @@ func loadCertificates(config Config, previous *certificateSet, log *slog.Logger)
 	}
 	var pairs []keyPair
 	var problems []error
+	refused := false
 	for i, files := range config.TLS.Certificates {
 		p, err := loadKeyPairFiles(files, known[files])
 		if err != nil {
+			p = known[files].withFault(files, err)
+			refused = refused || !tolerance.Allows(*p.fault)
 			problems = append(problems, fmt.Errorf("server: tls.certificates[%d]: %w", i, err))
-			continue
 		}
 		pairs = append(pairs, p)
 	}
-	if len(problems) > 0 {
+	servesNoSite := !config.TLS.ACME.Enabled() && !slices.ContainsFunc(pairs, keyPair.isLoaded)
+	if refused || servesNoSite {
 		return nil, errors.Join(problems...)
 	}
 	return newCertificates(pairs, config.TLS.Unknown)
+}
+
+func (p keyPair) isLoaded() bool { return p.certificate != nil }
+
+// withFault returns the pair that stands in for files that have failed to load. It keeps p's certificate, if any.
+func (p keyPair) withFault(files Certificate, err error) keyPair {
+	fault := sitefile.NewFault(err, files.Cert, files.Key)
+	fault.HasSubstitute = p.isLoaded()
+	detector := filechange.New(files.Cert, files.Key)
+	return keyPair{files: files, changeDetector: detector, certificate: p.certificate, fault: &fault}
+}
+
+// loadedPairs yields the pairs that have a certificate.
+func (s *certificateSet) loadedPairs(yield func(keyPair) bool) {
+	for _, p := range s.pairs {
+		if p.isLoaded() && !yield(p) {
+			return
+		}
+	}
+}
+
+// FileFaults yields the certificates and client_ca files that the server does without.
+func (s *Server) FileFaults() iter.Seq[sitefile.Fault] {
+	live := s.liveConfig.Load()
+	var faults []sitefile.Fault
+	for _, authority := range live.clientAuthorities {
+		if authority.fault != nil {
+			faults = append(faults, *authority.fault)
+		}
+	}
+	for i := 0; live.certificates != nil && i < len(live.certificates.pairs); i++ {
+		if fault := live.certificates.pairs[i].fault; fault != nil {
+			faults = append(faults, *fault)
+		}
+	}
+	return slices.Values(faults)
 }
 
 func developmentCertificateSet(config Config, log *slog.Logger) (*certificateSet, error) {
@@ -126,7 +170,7 @@ func loadKeyPairFiles(files Certificate, previous keyPair) (keyPair, error) {
 // newCertificates indexes pairs by name. unknown is the value of TLS.Unknown.
 func newCertificates(pairs []keyPair, unknown string) (*certificateSet, error) {
 	s := &certificateSet{pairs: pairs, byName: map[string][]*tls.Certificate{}}
-	for _, p := range pairs {
+	for p := range s.loadedPairs {
 		for _, name := range p.certificate.Leaf.DNSNames {
 			name = strings.ToLower(name)
 			s.byName[name] = append(s.byName[name], p.certificate)
@@ -138,11 +182,14 @@ func newCertificates(pairs []keyPair, unknown string) (*certificateSet, error) {
 	switch unknown {
 	case "", unknownSNIServeFirst:
 		if len(pairs) > 0 {
-			s.fallbackCert = pairs[0].certificate
+			s.fallbackCert = pairs[0].certificate // nil if it is not loaded: another site's is no better
 		}
 	case unknownSNIRefuse:
 	default:
 		named := s.forName(strings.ToLower(unknown))
+		if len(named) == 0 && slices.ContainsFunc(pairs, func(p keyPair) bool { return !p.isLoaded() }) {
+			break // that pair may have the name
+		}
 		if len(named) == 0 {
 			return nil, fmt.Errorf("server: tls.unknown: no certificate covers %q: add one under tls.certificates, or use first or refuse", unknown)
 		}
@@ -236,7 +283,7 @@ func (s *Server) Certificates() []CertificateStatus {
 			all = append(all, certificateStatusOf(c))
 		}
 	}
-	for _, p := range set.pairs {
+	for p := range set.loadedPairs {
 		status := certificateStatusOf(p.certificate)
 		status.IsDevelopment = set.isDevelopment
 		all = append(all, status)
@@ -274,7 +321,7 @@ func (s *certificateSet) warnExpiring(now time.Time, log *slog.Logger) {
 	if s.isDevelopment {
 		return
 	}
-	for _, p := range s.pairs {
+	for p := range s.loadedPairs {
 		leaf := p.certificate.Leaf
 		switch left := leaf.NotAfter.Sub(now); {
 		case left <= 0:

@@ -13,12 +13,14 @@ import (
 	"fmt"
 
 	"edgecdn/internal/pemfile"
+	"edgecdn/internal/sitefile"
 )
 
 // clientAuthority holds the root certificates to which a host's client certificates must chain.
 type clientAuthority struct {
 	pool  *x509.CertPool
 	roots []*x509.Certificate
+	fault *sitefile.Fault // if set, there are no roots, so no client is accepted
 }
 
 func loadClientAuthority(file string) (*clientAuthority, error) {
@@ -36,7 +38,7 @@ func loadClientAuthority(file string) (*clientAuthority, error) {
 	return a, nil
 }
 
-func loadClientAuthorities(files []string) (map[string]*clientAuthority, error) {
+func loadClientAuthorities(files []string, tolerance sitefile.Tolerance) (map[string]*clientAuthority, error) {
 	var problems []error
 	all := make(map[string]*clientAuthority, len(files))
 	for _, file := range files {
@@ -44,9 +46,15 @@ func loadClientAuthorities(files []string) (map[string]*clientAuthority, error) 
 			continue
 		}
 		var err error
-		if all[file], err = loadClientAuthority(file); err != nil {
+		all[file], err = loadClientAuthority(file)
+		if err == nil {
+			continue
+		}
+		fault := sitefile.Fault{Path: file, Err: err}
+		if !tolerance.Allows(fault) {
 			problems = append(problems, fmt.Errorf("server: client_ca: %w", err))
 		}
+		all[file] = &clientAuthority{pool: x509.NewCertPool(), fault: &fault} // a nil pool would trust the system's roots
 	}
 	return all, errors.Join(problems...)
 }

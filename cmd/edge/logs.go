@@ -17,17 +17,17 @@ import (
 // logsCmd shows requests of all nodes.
 type logsCmd struct {
 	nodeFlags `embed:""`
-	ID        string `arg:"" optional:"" help:"Show the request with this X-Request-Id in full."`
-	Follow    bool   `short:"f" help:"Keep printing new requests."`
-	Recent    int    `short:"n" default:"20" placeholder:"N" help:"Start with the last N requests, at most 1000."`
-	Host      string `help:"Only this host."`
-	Path      string `placeholder:"PREFIX" help:"Only paths with this prefix."`
-	Client    string `placeholder:"ADDRESS" help:"Only this client address or network."`
-	Status    string `help:"Only this status, such as 404 or 5xx."`
-	Outcome   string `help:"Only hit, validated, fetched, uncacheable or local; error selects 5xx responses, and miss all requests that went to an origin."`
-	Slower    string `placeholder:"DURATION" help:"Only requests that took at least this long, such as 500ms."`
-	Node      string `help:"Only this node."`
-	JSON      bool   `name:"json" help:"Print a line of JSON for each request."`
+	ID        string     `arg:"" optional:"" help:"Show the request with this X-Request-Id in full."`
+	Follow    bool       `short:"f" help:"Keep printing new requests."`
+	Recent    int        `short:"n" default:"20" placeholder:"N" help:"Start with the last N requests, at most 1000."`
+	Host      singleFlag `placeholder:"HOST" help:"Only this host."`
+	Path      string     `placeholder:"PREFIX" help:"Only paths with this prefix."`
+	Client    string     `placeholder:"ADDRESS" help:"Only this client address or network."`
+	Status    string     `help:"Only this status, such as 404 or 5xx."`
+	Outcome   string     `help:"Only hit, validated, fetched, uncacheable or local; error selects 5xx responses, and miss all requests that went to an origin."`
+	Slower    string     `placeholder:"DURATION" help:"Only requests that took at least this long, such as 500ms."`
+	Node      string     `help:"Only this node."`
+	JSON      bool       `name:"json" help:"Print a line of JSON for each request."`
 }
 
 // Help implements kong.HelpProvider.
@@ -44,7 +44,7 @@ Examples:
 // Run prints requests.
 func (c *logsCmd) Run() error {
 	q := url.Values{
-		"id": {c.ID}, "host": {c.Host}, "path": {c.Path}, "status": {c.Status}, "outcome": {c.Outcome}, "slower": {c.Slower},
+		"id": {c.ID}, "host": {string(c.Host)}, "path": {c.Path}, "status": {c.Status}, "outcome": {c.Outcome}, "slower": {c.Slower},
 		"client": {c.Client}, "node": {c.Node}, "recent": {strconv.Itoa(c.Recent)},
 	}
 	if c.Follow {

@@ -107,9 +107,14 @@ func (f *measureFlags) order(target measure.Target) error {
 	}
 	body, _ := json.Marshal(order) // strings always encode
 	var list admin.MeasureList
-	if err := f.callWith(nodeRequest{method: http.MethodPost, path: "/v1/measures", body: body, timeout: requestTimeout}, &list); err != nil {
+	resp, err := f.send(nodeRequest{method: http.MethodPost, path: "/v1/measures", body: body, timeout: requestTimeout})
+	if err == nil {
+		err = resp.decodeOK(&list)
+	}
+	if err != nil {
 		return fmt.Errorf("%s: %w", target.Kind, err)
 	}
+	resp.printOtherNames()
 	if f.End {
 		fmt.Println("ended:", m)
 	}

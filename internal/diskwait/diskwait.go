@@ -117,3 +117,9 @@ func (d *Devices) For(info fs.FileInfo) *Slots {
 	slots, _ := d.slots.LoadOrStore(device, New())
 	return slots.(*Slots)
 }
+
+// Unknown returns the Slots that all files share whose file system is not known, because they do not exist yet.
+func (d *Devices) Unknown() *Slots {
+	slots, _ := d.slots.LoadOrStore(nil, New())
+	return slots.(*Slots)
+}

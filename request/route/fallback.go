@@ -48,6 +48,7 @@ type ErrorPage struct {
 	Body, Type string
 	Status     int // 0 keeps the response's status
 	file       string
+	isOutdated bool // the file can no longer be read
 }
 
 const fallbacksMax = 8

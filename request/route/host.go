@@ -58,7 +58,7 @@ func (t *Table) loadHost(cfg Host, index int, previews bool, s *shared) (*host, 
 	h.clients = compileClients(&cfg.Access, s.addresses)
 	setRateIDs(h.clients.Rates, h.names[0], "")
 	h.sharesKeys = slices.ContainsFunc(list.entries, func(e entry) bool { return !h.keyHasHost(&e) })
-	if err := errors.Join(s.pages.load(h), listErr, h.loadCredentials()); err != nil {
+	if err := errors.Join(s.loadPages(h), listErr, h.loadCredentials()); err != nil {
 		return nil, err
 	}
 	h.compileGuard()

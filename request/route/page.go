@@ -16,6 +16,7 @@ import (
 	"strings"
 
 	"edgecdn/internal/inplace"
+	"edgecdn/internal/sitefile"
 	"edgecdn/internal/textfile"
 )
 
@@ -28,8 +29,8 @@ const fixedBodyBytesMax = 64 << 10
 // pageCache holds loaded pages by file name, so that each file is read once.
 type pageCache map[string]ErrorPage
 
-// load reads the files that a host's routes and rules name.
-func (p pageCache) load(h *host) (problems error) {
+// loadPages reads the files that a host's routes and rules name.
+func (s *shared) loadPages(h *host) (problems error) {
 	for i := range h.list.entries {
 		e := &h.list.entries[i]
 		fallback := mergeFallback(h.config.Fallback, e.config.Fallback)
@@ -37,21 +38,17 @@ func (p pageCache) load(h *host) (problems error) {
 		for _, page := range fallback.Resolved {
 			files = append(files, page.file)
 		}
-		if err := p.readAll(files); err != nil {
+		if err := s.readErrorPages(files); err != nil {
 			problems = errors.Join(problems, fmt.Errorf("route: hosts[%d], %s: fallback.page: %w", h.index, e.pattern, err))
 		}
 	}
 	for k := range h.config.Rules {
 		rule, at := &h.config.Rules[k], fmt.Sprintf("route: hosts[%d].rules[%d]", h.index, k)
-		if err := p.readAll(append(slices.Collect(maps.Values(rule.Fallback.Pages)), rule.Fallback.Page)); err != nil {
+		if err := s.readErrorPages(append(slices.Collect(maps.Values(rule.Fallback.Pages)), rule.Fallback.Page)); err != nil {
 			problems = errors.Join(problems, fmt.Errorf("%s.fallback.page: %w", at, err))
 		}
 		if rule.Respond != nil {
-			page, err := p.read(rule.Respond.File)
-			if err == nil && len(page.Body) > fixedBodyBytesMax {
-				err = fmt.Errorf("%s is larger than 64 KiB: serve it from a directory origin", rule.Respond.File)
-			}
-			if err != nil {
+			if err := s.readFixedBody(rule.Respond.File); err != nil {
 				problems = errors.Join(problems, fmt.Errorf("%s.respond.file: %w", at, err))
 			}
 		}
@@ -59,19 +56,37 @@ func (p pageCache) load(h *host) (problems error) {
 	return problems
 }
 
-func (p pageCache) readAll(files []string) (problems error) {
+func (s *shared) readErrorPages(files []string) (problems error) {
 	slices.Sort(files)
 	for _, file := range slices.Compact(files) {
-		_, err := p.read(file)
-		problems = errors.Join(problems, err)
+		_, err := s.pages.read(file)
+		if err == nil {
+			continue
+		}
+		problems = errors.Join(problems, s.faults.tolerate(sitefile.Fault{Path: file, Err: err, HasSubstitute: true}))
+		if last, ok := s.previousPages[file]; ok {
+			last.isOutdated = true
+			s.pages[file] = last
+		}
 	}
 	return problems
+}
+
+func (s *shared) readFixedBody(file string) error {
+	page, err := s.pages.read(file)
+	if err == nil && len(page.Body) > fixedBodyBytesMax {
+		err = fmt.Errorf("%s is larger than 64 KiB: serve it from a directory origin", file)
+	}
+	if err == nil {
+		return nil
+	}
+	return s.faults.tolerate(sitefile.Fault{Path: file, Err: err})
 }
 
 // read returns the named file as a page, or the zero page if name is "".
 func (p pageCache) read(name string) (ErrorPage, error) {
 	page, known := p[name]
-	if known || name == "" {
+	if (known && !page.isOutdated) || name == "" {
 		return page, nil
 	}
 	content, err := readPage(name)
@@ -117,6 +132,9 @@ func (f Fallback) warnLargePage(at string, r reporter) {
 func (p pageCache) fixedResponse(r *Respond, rt *Route) *FixedResponse {
 	a := &FixedResponse{Status: cmp.Or(r.Status, 200), Type: r.Type, Text: compileTemplate(r.Text, true)}
 	page, ok := p[r.File]
+	if r.File != "" && (!ok || page.isOutdated || len(page.Body) > fixedBodyBytesMax) {
+		return p.fixedResponse(&Respond{Status: http.StatusServiceUnavailable, Text: LacksFile + "\n"}, rt)
+	}
 	if !ok && r.Text == "" {
 		page, ok = rt.RefusalPage(a.Status)
 	}

@@ -8,6 +8,8 @@ import (
 	"iter"
 	"strconv"
 	"strings"
+
+	"edgecdn/internal/sitefile"
 )
 
 // shared holds what the hosts of one table have in common. It does not change once they are loaded.
@@ -21,6 +23,8 @@ type shared struct {
 	checkSettings checkSettings
 	users         userSets
 	pages         pageCache
+	previousPages pageCache // of the table that this one replaces, during the load
+	faults        fileFaults
 	texts         map[string]string // of conditions, which can list thousands of clients
 }
 
@@ -30,6 +34,7 @@ func newShared(hosts []Host) *shared {
 		rules: perList[[]rule]{}, guardedRules: perList[[]guardedRule]{}, checkSettings: checkSettings{},
 		credentials: map[*Access]ownCredentials{}, users: userSets{}, pages: pageCache{}, texts: map[string]string{},
 	}
+	s.faults.byPath = map[string]sitefile.Fault{}
 	for list := range addressLists(hosts) {
 		s.addresses.Add(list.items)
 	}

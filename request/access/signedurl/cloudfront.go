@@ -37,7 +37,7 @@ func loadCloudFrontKeys(files map[string]string) (cloudFrontKeys, error) {
 			keys[id], err = file.RSAPublicKey()
 		}
 		if err != nil {
-			return nil, err
+			return cloudFrontKeys{}, err
 		}
 	}
 	return keys, nil

@@ -16,6 +16,7 @@ import (
 	"errors"
 	"fmt"
 	"hash"
+	"maps"
 	"net/netip"
 	"regexp"
 	"slices"
@@ -70,6 +71,7 @@ type Verifier struct {
 	signatureParam, expiresParam string   // expires is "" if links do not expire
 	prefix                       string   // if set, a Token replaces both parameters
 	scratch                      sync.Pool
+	lacksFile                    bool
 	cloudFront                   cloudFrontKeys // if not nil, used instead of the secrets and template
 }
 
@@ -79,11 +81,11 @@ type scratch struct {
 	text, givenSignature, sum []byte
 }
 
-// Load reads the secrets or keys of a valid Config.
+// Load reads the secrets or keys of a valid Config. With an error it returns a Verifier that accepts no URL.
 func Load(c *Config) (*Verifier, error) {
 	if len(c.CloudFrontKeys) > 0 {
 		keys, err := loadCloudFrontKeys(c.CloudFrontKeys)
-		return &Verifier{cloudFront: keys, signatureParam: "Signature"}, err
+		return &Verifier{cloudFront: keys, signatureParam: "Signature", lacksFile: err != nil}, err
 	}
 	text := c.text()
 	s := &Verifier{
@@ -99,17 +101,10 @@ func Load(c *Config) (*Verifier, error) {
 	if c.Signature == InPath {
 		s.prefix = cmp.Or(c.Prefix, prefixDefault)
 	}
+	var err error
 	if c.SecretFile != "" {
-		content, err := textfile.Read(c.SecretFile, 64*unit.KiB)
-		if err != nil {
-			return nil, err
-		}
-		for _, secret := range textfile.Lines(content) {
-			s.secrets = append(s.secrets, secret)
-		}
-		if n := len(s.secrets); n == 0 || n > secretsMax {
-			return nil, fmt.Errorf("%s: found %d secrets: expected 1 to %d, one per line", c.SecretFile, n, secretsMax)
-		}
+		s.secrets, err = appendSecrets(s.secrets, c.SecretFile)
+		s.lacksFile = err != nil
 	}
 	name, keyed := strings.CutPrefix(cmp.Or(c.Hash, hashDefault), "hmac-")
 	s.scratch.New = func() any {
@@ -123,8 +118,34 @@ func Load(c *Config) (*Verifier, error) {
 		}
 		return v
 	}
-	return s, nil
+	return s, err
 }
+
+// appendSecrets adds the secrets of a file. With an error it returns no secret at all.
+func appendSecrets(secrets []string, file string) ([]string, error) {
+	content, err := textfile.Read(file, 64*unit.KiB)
+	if err != nil {
+		return nil, err
+	}
+	for _, secret := range textfile.Lines(content) {
+		secrets = append(secrets, secret)
+	}
+	if n := len(secrets); n == 0 || n > secretsMax {
+		return nil, fmt.Errorf("%s: found %d secrets: expected 1 to %d, one per line", file, n, secretsMax)
+	}
+	return secrets, nil
+}
+
+// Files returns the paths of the files with secrets or keys.
+func (c *Config) Files() []string {
+	if c.SecretFile != "" {
+		return []string{c.SecretFile}
+	}
+	return slices.Sorted(maps.Values(c.CloudFrontKeys))
+}
+
+// LacksFile reports whether Load failed.
+func (s *Verifier) LacksFile() bool { return s.lacksFile }
 
 // Parameter returns the name of the query parameter that holds the signature.
 func (s *Verifier) Parameter() string { return s.signatureParam }

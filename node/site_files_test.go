@@ -1,0 +1,140 @@
+package node
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"edgecdn/admin/view"
+	"edgecdn/internal/sitefile"
+)
+
+const sitesWithFiles = `
+origins:
+  web: {url: WEB}
+  folder: {directory: DIR/public}
+  bucket: {url: WEB, s3: {region: r, key: k, secret_file: DIR/bucket}}
+  dead: {url: "http://127.0.0.1:1", breaker: {off: true}}
+hosts:
+  - {names: [whole.test], origin: web}
+  - {names: [folder.test], origin: folder, cache: {bypass: true}}
+  - {names: [bucket.test], origin: bucket, cache: {bypass: true}}
+  - {names: [page.test], origin: dead, fallback: {page: DIR/down.html}}
+  - {names: [respond.test], origin: web, rules: [{when: {path: [/r]}, respond: {file: DIR/robots.txt}}]}
+  - {names: [users.test], origin: web, routes: [{path: /staff/*, access: {users_file: DIR/users}}]}
+  - {names: [signed.test], origin: web, access: {signed: {secret_file: DIR/secrets}}}`
+
+var siteFileContents = []string{
+	"public/index.html", "bucket=secret", "down.html", "robots.txt", "users=alice:" + aliceHash,
+	"secrets=0123456789abcdef0123456789abcdef",
+}
+
+// fileProblems returns the level and detail of each file's problem, by the file's name.
+func (s *ruleSite) fileProblems() map[string]string {
+	found := map[string]string{}
+	for _, p := range s.problems() {
+		if _, name, ok := strings.Cut(p.What, s.dir+"/"); ok {
+			found[name] = p.Level + ": " + p.Detail
+		}
+	}
+	return found
+}
+
+func (s *ruleSite) mustReload() {
+	s.t.Helper()
+	if err := s.reload(s.t.Context()); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+func TestMissingFilesFailOnlyTheirSites(t *testing.T) {
+	s := startRuleSite(t, sitesWithFiles)
+	s.expect("whole.test", "GET / > 200")
+	s.expect("folder.test", "GET / > 500")
+	s.expect("bucket.test", "GET /a > 503")
+	s.expect("page.test", "GET / > 502 | Content-Type: text/plain*")
+	s.expect("respond.test", "GET /r > 503", "GET / > 200")
+	s.expect("users.test", "GET /staff/a > 503", "GET /staff/a"+aliceAuthHeader+" > 503", "GET /a > 200")
+	s.expect("signed.test", "GET / > 503", "GET /?sig=00&expires=9999999999 > 503")
+	problems := s.fileProblems()
+	for file, want := range map[string]string{
+		"public": "folder.test", "bucket": "bucket.test", "robots.txt": "respond.test", "users": "users.test",
+		"secrets": "signed.test",
+	} {
+		if !strings.HasPrefix(problems[file], view.Critical) || !strings.Contains(problems[file], want) {
+			t.Errorf("the problem of %s is %q, want a critical problem that names %s", file, problems[file], want)
+		}
+	}
+	if !strings.HasPrefix(problems["down.html"], view.Warning) {
+		t.Errorf("the problem of the error page is %q, want a warning", problems["down.html"])
+	}
+	s.mustReload()
+
+	s.writeFiles(siteFileContents...)
+	s.expect("folder.test", "GET / > 200")
+	s.mustReload()
+	s.expect("page.test", "GET / > 502 | Content-Type: text/html*")
+	s.expect("respond.test", "GET /r > 200")
+	s.expect("users.test", "GET /staff/a > 401", "GET /staff/a"+aliceAuthHeader+" > 200")
+	s.expect("signed.test", "GET / > 403")
+	s.expect("bucket.test", "GET /a > 200")
+	if problems := s.fileProblems(); len(problems) > 0 {
+		t.Errorf("problems remain: %v", problems)
+	}
+}
+
+func TestReloadWithoutFilesThatItDoesNotChange(t *testing.T) {
+	s := startRuleSite(t, sitesWithFiles, siteFileContents...)
+	for _, name := range []string{"public", "bucket", "down.html", "robots.txt", "users", "secrets"} {
+		if err := os.RemoveAll(filepath.Join(s.dir, name)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s.edit("[whole.test]", "[whole.test, new.test]")
+	s.mustReload() // the last content outlasts more than one reload
+	s.expect("new.test", "GET / > 200")
+	s.expect("page.test", "GET / > 502 | Content-Type: text/html*")
+	s.expect("bucket.test", "GET /a > 200")
+	s.expect("folder.test", "GET / > 500")
+	s.expect("respond.test", "GET /r > 503")
+	s.expect("users.test", "GET /staff/a"+aliceAuthHeader+" > 503")
+	if problems := s.fileProblems(); len(problems) != len(siteFileContents) {
+		t.Errorf("got %v, want a problem for each file", problems)
+	}
+}
+
+func TestReloadRefusesNewMistakesInFiles(t *testing.T) {
+	s := startRuleSite(t, sitesWithFiles, siteFileContents...)
+	for _, name := range []string{"/public", "/bucket", "/down.html", "/robots.txt", "/users", "/secrets"} {
+		s.save(s.dir+name, s.dir+"/mistyped")
+		if err := s.reload(t.Context()); err == nil || !strings.Contains(err.Error(), "mistyped") {
+			t.Errorf("a reload with a wrong path for %s: got %v, want an error that names it", name, err)
+		}
+		if err := s.reloader.CheckNewSiteFiles(); err == nil {
+			t.Errorf("a restart with a wrong path for %s is not refused", name)
+		}
+		s.edit(s.dir+"/mistyped", s.dir+name)
+	}
+	s.writeFiles("users=no entry")
+	if err := s.reload(t.Context()); err == nil {
+		t.Error("a password file without entries was accepted")
+	}
+	s.expect("users.test", "GET /staff/a"+aliceAuthHeader+" > 200")
+}
+
+func TestToleranceAtStart(t *testing.T) {
+	many := startRuleSite(t, sitesWithFiles, siteFileContents...).reloader.Current()
+	single := *many
+	single.Hosts = many.Hosts[:1]
+	missing := sitefile.Fault{Err: &os.PathError{Err: os.ErrNotExist}}
+	damaged := sitefile.Fault{Err: os.ErrInvalid}
+	switch {
+	case !toleranceAtStart(many, true)(missing) || !toleranceAtStart(many, false)(damaged):
+		t.Error("one site's file stops the others")
+	case toleranceAtStart(many, true)(damaged):
+		t.Error("a restart replaces a process that still has the file's content")
+	case toleranceAtStart(&single, false)(missing):
+		t.Error("a node starts although its only site lacks a file")
+	}
+}
