@@ -4,6 +4,7 @@ package proxy
 
 import (
 	"io"
+	"math"
 	"net/http"
 	"slices"
 	"strings"
@@ -47,8 +48,8 @@ func (p *Proxy) replaceText(q *originRequest) (*http.Response, []message.Field, 
 type replacer struct {
 	io.ReadCloser
 	replacements       []route.Replacement // longest first
-	isFirstByte        [256]bool
-	buffer             [8 << 10]byte
+	secondBytes        [256]uint64         // for each first byte of a text, a bit for each second byte modulo 64
+	buffer             [32 << 10]byte
 	unscannedInput     []byte // read but not yet scanned
 	pendingReplacement string // the rest of a replacement
 	err                error
@@ -57,7 +58,11 @@ type replacer struct {
 func newReplacer(body io.ReadCloser, list []route.Replacement) *replacer {
 	r := &replacer{ReadCloser: body, replacements: list}
 	for _, each := range list {
-		r.isFirstByte[each.Old[0]] = true
+		seconds := uint64(math.MaxUint64)
+		if len(each.Old) > 1 {
+			seconds = 1 << (each.Old[1] % 64)
+		}
+		r.secondBytes[each.Old[0]] |= seconds
 	}
 	return r
 }
@@ -77,8 +82,9 @@ func (r *replacer) Read(p []byte) (n int, err error) {
 		case found != nil:
 			r.unscannedInput, r.pendingReplacement = r.unscannedInput[len(found.Old):], found.New
 		case decided:
-			p[n] = r.unscannedInput[0]
-			n, r.unscannedInput = n+1, r.unscannedInput[1:]
+			copied := copy(p[n:], r.plainRun(len(p)-n))
+			n += copied
+			r.unscannedInput = r.unscannedInput[copied:]
 		case n > 0 || r.err != nil:
 			return n, r.err
 		default:
@@ -90,10 +96,23 @@ func (r *replacer) Read(p []byte) (n int, err error) {
 	return n, nil
 }
 
+// plainRun returns up to most bytes of the input at which no match starts. The caller has checked the first byte.
+func (r *replacer) plainRun(most int) []byte {
+	input := r.unscannedInput[:min(len(r.unscannedInput), most)]
+	var seconds uint64 // what may follow the previous byte in a match
+	for i, c := range input[1:] {
+		if seconds&(1<<(c%64)) != 0 {
+			return input[:i]
+		}
+		seconds = r.secondBytes[c]
+	}
+	return input[:max(len(input)-1, 1)]
+}
+
 // match returns the replacement for the start of the input, if any. decided is false if more input is
 // needed.
 func (r *replacer) match() (found *route.Replacement, decided bool) {
-	if len(r.unscannedInput) == 0 || !r.isFirstByte[r.unscannedInput[0]] {
+	if len(r.unscannedInput) == 0 || r.secondBytes[r.unscannedInput[0]] == 0 {
 		return nil, len(r.unscannedInput) > 0
 	}
 	for i, each := range r.replacements {
