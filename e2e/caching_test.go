@@ -144,7 +144,7 @@ var cachingScenarios = []struct {
 		{cacheStatus: "edge; fwd=uri-miss; detail=no-store", body: "x", wantTrailer: "42"},
 	}},
 	{"coded here", scriptedResponseTarget("body", compressibleCSS, "etag", etagV1, "header", "Cache-Control:max-age=60", "header", cssType), []step{
-		{requestHeader: []string{"Accept-Encoding", "gzip, br, zstd"}, cacheStatus: missPattern, body: "CSS", wantHeader: []string{"Content-Encoding", "^br$", "Vary", "^Accept-Encoding$", "ETag", `^"v1-edge-br-stream"$`}},
+		{requestHeader: []string{"Accept-Encoding", "gzip, br, zstd"}, cacheStatus: missPattern, body: "CSS", wantHeader: []string{"Content-Encoding", "^gzip$", "Vary", "^Accept-Encoding$", "ETag", `^"v1-edge-gzip-stream"$`}},
 		{retryUntilMatch: true, requestHeader: []string{"Accept-Encoding", "gzip, br, zstd"}, cacheStatus: hitPattern, body: "CSS", wantHeader: []string{"Content-Encoding", "^br$", "ETag", `^"v1-edge-br"$`, "Vary", "^Accept-Encoding$"}},
 		{retryUntilMatch: true, requestHeader: []string{"Accept-Encoding", "gzip, br;q=0.5, zstd;q=0.1"}, cacheStatus: hitPattern, body: "CSS", wantHeader: []string{"Content-Encoding", "^gzip$"}},
 		{retryUntilMatch: true, requestHeader: []string{"Accept-Encoding", "zstd, *;q=0.1"}, cacheStatus: hitPattern, body: "CSS", wantHeader: []string{"Content-Encoding", "^zstd$"}},

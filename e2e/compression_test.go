@@ -17,12 +17,13 @@ func generateJavaScript(name string) string {
 	return b.String()
 }
 
-// wantCompressed requests a path with Brotli, and checks the ETag's suffix, Cache-Status and the decoded body.
+// wantCompressed requests a path like a browser, and checks the ETag's suffix, Cache-Status and the decoded body.
 func (c *client) wantCompressed(t *testing.T, path, etagSuffix, cacheStatus, want string) fullResponse {
 	t.Helper()
 	a := c.get(t, path, "Accept-Encoding", "gzip, br, zstd")
-	got, err := decodeContent("br", a.body)
-	if err != nil || got != want || a.Header.Get("Content-Encoding") != "br" || !strings.HasSuffix(a.Header.Get("Etag"), etagSuffix+`"`) ||
+	coding := strings.Split(etagSuffix, "-")[1]
+	got, err := decodeContent(coding, a.body)
+	if err != nil || got != want || a.Header.Get("Content-Encoding") != coding || !strings.HasSuffix(a.Header.Get("Etag"), etagSuffix+`"`) ||
 		!strings.Contains(a.Header.Get("Cache-Status"), cacheStatus) {
 		t.Errorf("%s %s: %v, %.30q, %v; want %s and %s", c.name, path, a.Header, got, err, etagSuffix, cacheStatus)
 	}
@@ -50,10 +51,11 @@ func TestFirstRequestIsCompressed(t *testing.T) {
 	n, _ := startConfigured(t, publishedConfig+fmt.Sprintf("origins: {o: {url: %q}}\nhosts: [{names: ['*'], origin: o}]\n", origin.URL))
 	for i, protocol := range []string{"h1", "h2", "h3"} {
 		c, path := newClient(t, n, protocol), "/"+protocol
-		first := c.wantCompressed(t, path, "-br-stream", "uri-miss", script)
+		first := c.wantCompressed(t, path, "-gzip-stream", "uri-miss", script)
+		c.wantCompressed(t, path, "-gzip-stream", "hit", script)
 		awaitMetric(t, n, float64(i+1), "edge_cache_encoded_total")
 		for _, a := range []fullResponse{first, c.wantCompressed(t, path, "-br", "hit", script)} {
-			c.get(t, path, "Accept-Encoding", "br", "If-None-Match", a.Header.Get("Etag")).want(t, 304, ".*hit.*")
+			c.get(t, path, "Accept-Encoding", "gzip, br, zstd", "If-None-Match", a.Header.Get("Etag")).want(t, 304, ".*hit.*")
 		}
 
 		req := c.request(t, "HEAD", "/head"+path, nil)
@@ -85,11 +87,11 @@ func TestCompressedCopySurvivesPublish(t *testing.T) {
 	n, _ := startConfigured(t, publishedConfig+publishedHosts)
 	c, kept, changed := newClient(t, n, "h1"), generateJavaScript("a"), generateJavaScript("b")
 	n.publish(t, 0, siteDir(t, "lib.js", kept, "app.js", kept+"// 1"))
-	c.wantCompressed(t, "/lib.js", "-br-stream", "uri-miss", kept)
-	c.wantCompressed(t, "/app.js", "-br-stream", "uri-miss", kept+"// 1")
+	c.wantCompressed(t, "/lib.js", "-gzip-stream", "uri-miss", kept)
+	c.wantCompressed(t, "/app.js", "-gzip-stream", "uri-miss", kept+"// 1")
 	awaitMetric(t, n, 2, "edge_cache_encoded_total")
 	n.publish(t, 0, siteDir(t, "lib.js", kept, "renamed.js", kept, "app.js", changed))
 	c.wantCompressed(t, "/lib.js", "-br", "uri-miss", kept)
 	c.wantCompressed(t, "/renamed.js", "-br", "uri-miss", kept)
-	c.wantCompressed(t, "/app.js", "-br-stream", "uri-miss", changed)
+	c.wantCompressed(t, "/app.js", "-gzip-stream", "uri-miss", changed)
 }

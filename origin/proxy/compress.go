@@ -52,7 +52,7 @@ func (x *Responder) onTheFlyCoding(resp *http.Response, fields []message.Field) 
 		return -1
 	}
 	weights := compress.ParseWeights(x.r.Fields)
-	return weights.Best(weights.Accepted() & compress.Set(rt.Codings))
+	return weights.BestStreamed(weights.Accepted() & compress.Set(rt.Codings))
 }
 
 // compressedHeaders adjusts response headers for a compressed body.
