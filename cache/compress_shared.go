@@ -63,7 +63,7 @@ func (f *fill) compressWhole(coding int) []byte {
 	if n, _, _ := f.body.tryRead(plain, 0); n < len(plain) {
 		return nil
 	}
-	stream := f.cache.proxy.OpenCompressionStream(coding, f.resp.Salt(), f.body.written)
+	stream := f.cache.proxy.OpenCompressionStream(f.request.Route.Origin, coding, f.resp.Salt(), f.body.written)
 	if stream == nil {
 		return nil
 	}

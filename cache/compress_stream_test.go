@@ -224,7 +224,7 @@ func TestStalledReaders(t *testing.T) {
 		if w := b.get("/buffered", "zstd"); w.sentHeader.Get("Content-Encoding") != "zstd" || decodedBody(w) != string(large) {
 			t.Error("without room for an encoder:", w.sentHeader)
 		}
-		for b.cache.proxy.OpenCompressionStream(0, "", int64(len(small))) != nil { // exhausts the buffer budget; the last call adds 1 to StreamsRefused
+		for b.cache.proxy.OpenCompressionStream(b.request("GET", "/").Route.Origin, 0, "", int64(len(small))) != nil { // exhausts the buffer budget; the last call adds 1 to StreamsRefused
 		}
 		hit, inline := b.cache.Lookup(b.request("GET", "/small", acceptEncoding("zstd")))
 		if inline {

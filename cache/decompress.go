@@ -17,8 +17,8 @@ import (
 	"edgecdn/request/message"
 )
 
-// concurrentDecompressionsMax limits the bodies that are decompressed concurrently. Further requests go
-// to the origin.
+// concurrentDecompressionsMax limits an origin's bodies that are decompressed concurrently. Further requests
+// go to the origin.
 const concurrentDecompressionsMax = 64
 
 // sendDecompressed sends p and decompresses its body, which it reads from raw. Ranges are not
@@ -34,12 +34,15 @@ func (x *exchange) sendDecompressed(p *policy.Response, raw io.Reader, a *policy
 		x.writeHeader(p, &plain, now, false)
 		return
 	}
-	if x.cache.stats.Decodings.Add(1) > concurrentDecompressionsMax {
-		x.cache.stats.Decodings.Add(-1)
+	origin := x.r.Route.Origin
+	admitted := x.cache.decoders.Take(origin, 1, concurrentDecompressionsMax)
+	if !admitted {
 		x.cache.stats.DecodingsRefused.Add(1)
 		x.passIfAllowed(message.FwdMiss, reason.DecodingsRefused)
 		return
 	}
+	defer x.cache.decoders.Release(origin, 1)
+	x.cache.stats.Decodings.Add(1)
 	defer x.cache.stats.Decodings.Add(-1)
 	coded, coding := bufio.NewReader(raw), p.Coding().SingleCoding()
 	if head, _ := coded.Peek(4); !compress.HasSignature(coding, head) { // mislabelled; a read error recurs in Copy

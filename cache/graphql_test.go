@@ -161,9 +161,14 @@ func TestGraphQLResults(t *testing.T) {
 			}
 		}
 		b.responseBody, b.responseHeaders = postResult, nil
-		if n := b.cache.graphQLMemory.Swap(graphQLMemoryMax); n != 0 {
+		origin := b.request("GET", "/g").Route.Origin
+		if n := b.cache.graphQLMemory.HeldBy(origin); n != 0 {
 			b.t.Errorf("%d bytes are still reserved", n)
 		}
+		b.cache.graphQLMemory.Add(floodingOrigin, graphQLMemoryMax)
+		b.send("/g?query={neighbour}", "", "stored")
+		b.cache.graphQLMemory.Release(floodingOrigin, graphQLMemoryMax)
+		b.cache.graphQLMemory.Add(origin, graphQLMemoryMax)
 		b.send("/g?query={a}", "", "detail=graphql-limit")
 		if n := b.cache.stats.GraphQLLimited.Load(); n != 3 {
 			b.t.Errorf("%d limits counted", n)

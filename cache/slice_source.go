@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"edgecdn/internal/share"
 	"edgecdn/request/message"
 )
 
@@ -35,6 +36,7 @@ func sourceLimit(memory int64) int { return int(min(max(memory/memoryPerSource, 
 // sliceSource is an open response that supplies consecutive slices.
 type sliceSource struct {
 	salt       string // the manifest's salt
+	origin     string // whose share of the sources it counts toward
 	body       io.ReadCloser
 	cancel     context.CancelFunc // ends the request
 	firstSlice int64              // the first slice
@@ -77,27 +79,22 @@ func (p *readerPosition) isNearSource(s *sliceSource) bool {
 
 // sliceSourcePool holds the open sources and the clients of each body, by salt.
 type sliceSourcePool struct {
-	limit        int
+	limit        int // for one origin
+	origins      share.Budget
 	refusedCount *atomic.Uint64 // counts the sources refused at the limit
 
 	mu      sync.Mutex
-	count   int
 	bySalt  map[string][]*sliceSource
 	readers map[string]map[*readerPosition]bool
 }
 
-// hasCapacity reports whether another source may stay open, and counts a refusal if not.
-func (o *sliceSourcePool) hasCapacity() bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.hasCapacityLocked()
-}
-
-func (o *sliceSourcePool) hasCapacityLocked() bool {
-	if o.count >= o.limit {
+// hasCapacity reports whether another source of an origin may stay open, and counts a refusal if not.
+func (o *sliceSourcePool) hasCapacity(origin string) bool {
+	fits := o.origins.Fits(origin, 1, o.limit)
+	if !fits {
 		o.refusedCount.Add(1)
 	}
-	return o.count < o.limit
+	return fits
 }
 
 // add lists s, which the caller is reading, so that other fills can read its later slices. It does
@@ -105,7 +102,7 @@ func (o *sliceSourcePool) hasCapacityLocked() bool {
 func (o *sliceSourcePool) add(s *sliceSource) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if s.endOffset <= (s.firstSlice+1)*sliceBytes || !o.hasCapacityLocked() {
+	if s.endOffset <= (s.firstSlice+1)*sliceBytes || !o.hasCapacity(s.origin) {
 		return
 	}
 	if o.bySalt == nil {
@@ -113,7 +110,7 @@ func (o *sliceSourcePool) add(s *sliceSource) {
 	}
 	s.registered, s.inUse, s.nextSlice, s.stateChanged = true, true, s.firstSlice, make(chan struct{})
 	o.bySalt[s.salt] = append(o.bySalt[s.salt], s)
-	o.count++
+	o.origins.Add(s.origin, 1)
 }
 
 // nearest returns the source that is closest before a slice, or nil. The caller holds mu.
@@ -197,7 +194,7 @@ func (o *sliceSourcePool) remove(s *sliceSource) {
 	}
 	s.registered = false
 	close(s.stateChanged)
-	o.count--
+	o.origins.Release(s.origin, 1)
 	o.bySalt[s.salt] = slices.DeleteFunc(o.bySalt[s.salt], func(other *sliceSource) bool { return other == s })
 	if len(o.bySalt[s.salt]) == 0 {
 		delete(o.bySalt, s.salt)

@@ -9,15 +9,16 @@ import (
 	"time"
 
 	"edgecdn/internal/machine"
+	"edgecdn/internal/share"
 )
 
 const (
-	// encoderMemoryBytes is the approximate peak memory of one encoder. All encoders together may use
+	// encoderMemoryBytes is the approximate peak memory of one encoder. One origin's encoders may use
 	// 1/streamMemoryShare of the machine's memory.
 	encoderMemoryBytes = 4 << 20
 	streamMemoryShare  = 8
 	// If the encoder budget is used up, a body of a known length up to bufferedBodyMax is buffered and
-	// compressed at its end. Such bodies and their output may use 1/bufferMemoryShare of the machine's
+	// compressed at its end. One origin's such bodies and their output may use 1/bufferMemoryShare of the machine's
 	// memory.
 	bufferedBodyMax   = 1 << 20
 	bufferMemoryShare = 32
@@ -25,6 +26,8 @@ const (
 	// for burstTime. Until then any number may queue: one page requests a hundred files at once.
 	queuedStreamsPerCore = 16
 	burstTime            = time.Second
+	// An origin with fewer than encodersMin encoders may queue regardless: it has not caused the load.
+	encodersMin = 4
 	// Concurrent streams of the same body are limited to sameBodyBytesPerCore of input per core, but at
 	// least sameBodyStreamsMin streams are allowed. A body of unknown length counts as assumedLength.
 	sameBodyBytesPerCore = 16 << 20
@@ -46,13 +49,13 @@ type Limiter struct {
 	streamsByBody map[string]int64 // number of open streams, by body
 }
 
-// budget is a memory limit and its current use, in bytes. Memory is reserved under Limiter.mu.
+// budget divides memory among origins. Memory is reserved under Limiter.mu.
 type budget struct {
-	limit int64
-	used  atomic.Int64
+	limit int64 // bytes for one origin
+	share.Budget
 }
 
-func (b *budget) fits(n int64) bool { return b.used.Load()+n <= b.limit }
+func (b *budget) fits(origin string, n int64) bool { return b.Fits(origin, int(n), int(b.limit)) }
 
 // NewLimiter returns a Limiter for a machine with these cores and bytes of memory. Streams use half the cores.
 func NewLimiter(cores int, memory int64) *Limiter {
@@ -66,39 +69,44 @@ func NewLimiter(cores int, memory int64) *Limiter {
 // NewMachineLimiter returns a Limiter for this machine.
 func NewMachineLimiter() *Limiter { return NewLimiter(machine.Cores(), machine.Memory()) }
 
-// Refuses reports whether Open would refuse any body of this length. It never blocks.
-func (l *Limiter) Refuses(length int64) bool {
-	from, _ := l.budgetFor(length)
+// Refuses reports whether Open would refuse any of an origin's bodies of this length. It waits for no stream.
+func (l *Limiter) Refuses(origin string, length int64) bool {
+	from, _ := l.budgetFor(origin, length)
 	return from == nil
 }
 
 // budgetFor returns the budget that a new stream would use and its cost, or nil if a limit is reached.
-func (l *Limiter) budgetFor(length int64) (from *budget, cost int64) {
+func (l *Limiter) budgetFor(origin string, length int64) (from *budget, cost int64) {
 	switch {
-	case l.activeStreams.Load() >= int64(cap(l.coreSlots))*queuedStreamsPerCore && time.Since(l.createdAt)-time.Duration(l.busySince.Load()) >= burstTime:
-	case l.encoderBudget.fits(encoderMemoryBytes):
+	case l.isOverloaded() && l.encoderBudget.HeldBy(origin) >= encodersMin*encoderMemoryBytes:
+	case l.encoderBudget.fits(origin, encoderMemoryBytes):
 		return &l.encoderBudget, encoderMemoryBytes
-	case length > 0 && length <= bufferedBodyMax && l.bufferBudget.fits(2*length):
+	case length > 0 && length <= bufferedBodyMax && l.bufferBudget.fits(origin, 2*length):
 		return &l.bufferBudget, 2 * length
 	}
 	return nil, 0
 }
 
+func (l *Limiter) isOverloaded() bool {
+	return l.activeStreams.Load() >= int64(cap(l.coreSlots))*queuedStreamsPerCore &&
+		time.Since(l.createdAt)-time.Duration(l.busySince.Load()) >= burstTime
+}
+
 // Open returns a Stream, which must be released, or nil if a limit is reached. body identifies a body that
 // several clients may request, and is "" for any other. length is -1 if unknown.
-func (l *Limiter) Open(coding int, body string, length int64) *Stream {
+func (l *Limiter) Open(origin string, coding int, body string, length int64) *Stream {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	from, cost := l.budgetFor(length)
+	from, cost := l.budgetFor(origin, length)
 	if length <= 0 {
 		length = assumedLength
 	}
 	if from == nil || body != "" && l.streamsByBody[body] >= max(sameBodyStreamsMin, int64(cap(l.coreSlots))*sameBodyBytesPerCore/length) {
 		return nil
 	}
-	from.used.Add(cost)
+	from.Add(origin, int(cost))
 	l.streamsByBody[body]++
-	s := &Stream{limiter: l, budget: from, reservedBytes: cost, coding: coding, bodyID: body}
+	s := &Stream{limiter: l, budget: from, origin: origin, reservedBytes: cost, coding: coding, bodyID: body}
 	if from == &l.bufferBudget {
 		s.bufferedInput = make([]byte, 0, length)
 	}
@@ -110,6 +118,7 @@ func (l *Limiter) Open(coding int, body string, length int64) *Stream {
 type Stream struct {
 	limiter       *Limiter // nil after Release
 	budget        *budget
+	origin        string
 	reservedBytes int64
 	coding        int
 	bodyID        string
@@ -181,7 +190,7 @@ func (s *Stream) Release() {
 	}
 	s.limiter = nil
 	s.releaseEncoder()
-	s.budget.used.Add(-s.reservedBytes)
+	s.budget.Release(s.origin, int(s.reservedBytes))
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.streamsByBody[s.bodyID]--; l.streamsByBody[s.bodyID] == 0 {

@@ -22,7 +22,7 @@ func TestLimitsScaleWithMachine(t *testing.T) {
 		{1, 256 << 20, 1, 1, 8}, {2, 4 << 30, 1, 1, 128}, {16, 1 << 30, 2, 8, 32}, {64, 64 << 30, 16, 32, 2048},
 	} {
 		l, streams := NewLimiter(tt.cores, tt.memory), 0
-		for l.Open(0, "", -1) != nil {
+		for l.Open("o", 0, "", -1) != nil {
 			streams++
 		}
 		if workers := Workers(tt.cores, tt.memory); workers != tt.workers || cap(l.coreSlots) != tt.streamCores || streams != tt.streams {
@@ -35,10 +35,10 @@ func TestStreamsOfOneBodyAreLimited(t *testing.T) {
 	l := NewLimiter(2, 64<<30)
 	for length, want := range map[int64]int{100 << 10: 163, 1 << 20: 16, BodyMax: sameBodyStreamsMin, -1: 64} {
 		var open []*Stream
-		for s := l.Open(0, "a", length); s != nil; s = l.Open(0, "a", length) {
+		for s := l.Open("o", 0, "a", length); s != nil; s = l.Open("o", 0, "a", length) {
 			open = append(open, s)
 		}
-		other := l.Open(0, "b", length)
+		other := l.Open("o", 0, "b", length)
 		if len(open) != want || other == nil {
 			t.Fatalf("length %d: %d streams, other body %v", length, len(open), other)
 		}
@@ -46,8 +46,8 @@ func TestStreamsOfOneBodyAreLimited(t *testing.T) {
 			s.Release()
 		}
 	}
-	if l.encoderBudget.used.Load() != 0 || len(l.streamsByBody) != 0 {
-		t.Error("left open:", l.encoderBudget.used.Load(), l.streamsByBody)
+	if l.encoderBudget.HeldBy("o") != 0 || len(l.streamsByBody) != 0 {
+		t.Error("left open:", l.encoderBudget.HeldBy("o"), l.streamsByBody)
 	}
 }
 
@@ -57,7 +57,7 @@ func TestBusyCoresRefuseStreams(t *testing.T) {
 		l.coreSlots <- struct{}{}
 		queue := func(n int) {
 			for i := range n {
-				s := l.Open(1, "", -1)
+				s := l.Open("o", 1, "", -1)
 				if s == nil {
 					t.Error("refused behind", i, "others")
 					return
@@ -70,12 +70,15 @@ func TestBusyCoresRefuseStreams(t *testing.T) {
 		for _, burst := range []int{1, 100, 100} {
 			queue(burst)
 			time.Sleep(burstTime)
-			if queue(max(0, queuedStreamsPerCore-burst)); l.Open(1, "", -1) != nil {
+			if queue(max(0, queuedStreamsPerCore-burst)); l.Open("o", 1, "", -1) != nil {
 				t.Error("admitted behind", l.activeStreams.Load(), "others")
 			}
+			if l.Refuses("neighbour", -1) {
+				t.Error("another origin is refused")
+			}
 			<-l.coreSlots
-			if synctest.Wait(); l.Refuses(-1) || l.encoderBudget.used.Load() != 0 {
-				t.Error("still full;", l.encoderBudget.used.Load(), "bytes are used")
+			if synctest.Wait(); l.Refuses("o", -1) || l.encoderBudget.HeldBy("o") != 0 {
+				t.Error("still full;", l.encoderBudget.HeldBy("o"), "bytes are used")
 			}
 			l.coreSlots <- struct{}{}
 		}
@@ -85,12 +88,12 @@ func TestBusyCoresRefuseStreams(t *testing.T) {
 func TestBodiesAreBufferedAtEncoderLimit(t *testing.T) {
 	l, text := NewLimiter(1, 32<<20), bytes.Repeat([]byte("text "), 100_000)
 	length := int64(len(text))
-	defer l.Open(0, "", -1).Release()
-	if l.Open(0, "", -1) != nil || !l.Refuses(-1) {
+	defer l.Open("o", 0, "", -1).Release()
+	if l.Open("o", 0, "", -1) != nil || !l.Refuses("o", -1) {
 		t.Fatal("want room for exactly one encoder")
 	}
 	for coding, name := range route.Codings {
-		s := l.Open(coding, "", length)
+		s := l.Open("o", coding, "", length)
 		if len(s.Add(text[:1000]))+len(s.Flush(text[1000:400_000])) > 0 || s.encoder.codec != nil {
 			t.Error(name, "took an encoder early")
 		}
@@ -102,13 +105,13 @@ func TestBodiesAreBufferedAtEncoderLimit(t *testing.T) {
 			t.Error(name, len(got), err)
 		}
 		d.Close()
-		if s.encoder.codec != nil || l.Open(coding, "", length) != nil {
+		if s.encoder.codec != nil || l.Open("o", coding, "", length) != nil {
 			t.Error(name, "must free the encoder, and count the result")
 		}
 		s.Release()
 	}
-	if l.bufferBudget.limit = 1 << 30; l.bufferBudget.used.Load() != 0 || l.Refuses(bufferedBodyMax) || !l.Refuses(bufferedBodyMax+1) {
-		t.Error("wrong limit;", l.bufferBudget.used.Load(), "bytes are used")
+	if l.bufferBudget.limit = 1 << 30; l.bufferBudget.HeldBy("o") != 0 || l.Refuses("o", bufferedBodyMax) || !l.Refuses("o", bufferedBodyMax+1) {
+		t.Error("wrong limit;", l.bufferBudget.HeldBy("o"), "bytes are used")
 	}
 }
 
@@ -128,7 +131,7 @@ func TestStreamMemory(t *testing.T) {
 	}
 	for coding, name := range route.Codings {
 		before := heap()
-		s := NewLimiter(1, 1<<30).Open(coding, "", -1)
+		s := NewLimiter(1, 1<<30).Open("o", coding, "", -1)
 		for rest := body.Bytes(); len(rest) >= 64<<10; rest = rest[64<<10:] {
 			s.Add(rest[:64<<10])
 		}

@@ -17,8 +17,8 @@ import (
 
 // OpenCompressionStream calls compress.Limiter.Open on the limiter that cached and uncached responses
 // share, and counts the result.
-func (p *Proxy) OpenCompressionStream(coding int, body string, length int64) *compress.Stream {
-	stream := p.compressLimiter.Open(coding, body, length)
+func (p *Proxy) OpenCompressionStream(origin string, coding int, body string, length int64) *compress.Stream {
+	stream := p.compressLimiter.Open(origin, coding, body, length)
 	if stream == nil {
 		p.stats.StreamsRefused.Add(1)
 	} else {
@@ -29,8 +29,8 @@ func (p *Proxy) OpenCompressionStream(coding int, body string, length int64) *co
 
 // RefusesCompressionStream reports whether OpenCompressionStream would refuse any body of this length,
 // and counts that as a refusal. It never blocks.
-func (p *Proxy) RefusesCompressionStream(length int64) bool {
-	full := p.compressLimiter.Refuses(length)
+func (p *Proxy) RefusesCompressionStream(origin string, length int64) bool {
+	full := p.compressLimiter.Refuses(origin, length)
 	if full {
 		p.stats.StreamsRefused.Add(1)
 	}

@@ -132,7 +132,7 @@ func (x *Responder) Relay(got *Response) {
 	coding := x.onTheFlyCoding(resp, fields)
 	var stream *compress.Stream
 	if coding >= 0 && x.r.Method != http.MethodHead {
-		if stream = x.proxy.OpenCompressionStream(coding, "", resp.ContentLength); stream == nil {
+		if stream = x.proxy.OpenCompressionStream(x.r.Route.Origin, coding, "", resp.ContentLength); stream == nil {
 			coding = -1
 		} else {
 			defer stream.Release()

@@ -6,6 +6,8 @@ import (
 	"cmp"
 	"sync"
 	"time"
+
+	"edgecdn/internal/share"
 )
 
 type event struct {
@@ -20,6 +22,8 @@ func (e *event) size() int64 { return int64(len(e.text) + len(e.id) + eventOverh
 type eventBuffer struct {
 	replayBytes int64
 	stats       *HubStats
+	origin      string
+	budget      *share.Budget // the bytes of all buffers
 
 	mu            sync.Mutex
 	events        []event
@@ -52,7 +56,7 @@ func (b *eventBuffer) add(text []byte, s *eventScanner) {
 }
 
 func (b *eventBuffer) mustEvict(now time.Time) bool {
-	if b.size > hubsBytesMax/hubsMax && b.stats.Bytes.Load() > hubsBytesMax {
+	if b.size > hubsBytesMax/hubsMax && !b.budget.Fits(b.origin, 1, hubsBytesMax) {
 		b.stats.MemoryFull.Add(1)
 		return true
 	}
@@ -62,6 +66,7 @@ func (b *eventBuffer) mustEvict(now time.Time) bool {
 func (b *eventBuffer) addSize(n int64) {
 	b.size += n
 	b.stats.Bytes.Add(n)
+	b.budget.Add(b.origin, int(n))
 }
 
 // close ends the stream. Readers can still read the buffered events.

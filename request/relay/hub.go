@@ -12,11 +12,13 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"edgecdn/internal/share"
 )
 
 const (
-	hubsMax       = 4096
-	hubsBytesMax  = 256 << 20 // total for the events of all hubs
+	hubsMax       = 4096      // for one origin
+	hubsBytesMax  = 256 << 20 // total for the events of one origin's hubs
 	eventBytesMax = 1 << 20
 	eventOverhead = 64 // bytes counted per event in addition to its text
 	// Up to burstBytes beyond the replay size are kept for burstTime, so that clients can catch up
@@ -52,9 +54,10 @@ type HubStats struct {
 
 // Hubs holds the shared streams of a node by key. H is the type of their response headers.
 type Hubs[H any] struct {
-	ctx        context.Context
-	stats      *HubStats
-	goroutines sync.WaitGroup
+	ctx          context.Context
+	stats        *HubStats
+	goroutines   sync.WaitGroup
+	count, bytes share.Budget // of hubs, and of their events
 
 	mu    sync.Mutex
 	byKey map[string]*hub[H]
@@ -94,20 +97,23 @@ func (hubs *Hubs[H]) Has(key string) bool {
 }
 
 // Subscribe joins the stream for key at its current end. If there is none, it starts one with open that
-// keeps replay bytes of events. It returns nil if there are too many streams.
-func (hubs *Hubs[H]) Subscribe(key string, replay int64, open Opener[H]) *Subscriber[H] {
+// keeps replay bytes of events. It returns nil if the origin has too many streams.
+func (hubs *Hubs[H]) Subscribe(origin, key string, replay int64, open Opener[H]) *Subscriber[H] {
 	hubs.mu.Lock()
 	defer hubs.mu.Unlock()
 	h := hubs.byKey[key]
 	if h == nil {
-		if len(hubs.byKey) >= hubsMax || hubs.ctx.Err() != nil {
+		if !hubs.count.Fits(origin, 1, hubsMax) || hubs.ctx.Err() != nil {
 			hubs.stats.TooMany.Add(1)
 			return nil
 		}
 		ctx, cancel := context.WithCancel(hubs.ctx)
 		h = &hub[H]{hubs: hubs, key: key, cancel: cancel, openedCh: make(chan struct{})}
 		h.replayBytes, h.stats, h.changedCh = replay, hubs.stats, make(chan struct{})
+		h.origin = origin
+		h.budget = &hubs.bytes
 		hubs.byKey[key] = h
+		hubs.count.Add(origin, 1)
 		defer hubs.goroutines.Go(func() { h.run(ctx, open) }) // start only after the subscriber has its position
 	}
 	h.subscriberCount++
@@ -137,6 +143,7 @@ func (h *hub[H]) remove() {
 	h.cancel()
 	if h.hubs.byKey[h.key] == h {
 		delete(h.hubs.byKey, h.key)
+		h.hubs.count.Release(h.origin, 1)
 	}
 }
 

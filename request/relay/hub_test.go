@@ -51,7 +51,7 @@ func (b *hubFixture) open(ctx context.Context, lastID string) (*int, io.ReadClos
 
 func (b *hubFixture) subscribe() *Subscriber[int] {
 	defer synctest.Wait()
-	return b.hubs.Subscribe("key", 1<<10, b.open)
+	return b.hubs.Subscribe("o", "key", 1<<10, b.open)
 }
 
 func (b *hubFixture) publish(text string) {
@@ -133,15 +133,24 @@ func TestHubLimits(t *testing.T) {
 			b.want(fast, time.Millisecond, burst, false)
 		}
 		b.want(slow, time.Second, "", true)
-		b.stats.Bytes.Add(hubsBytesMax) // simulate other streams
+		b.hubs.bytes.Add("flooding", hubsBytesMax)
 		b.publish(":\n")
-		if kept := b.stats.Bytes.Add(-hubsBytesMax); kept > 1<<10 {
+		b.want(fast, time.Millisecond, ":\n", false)
+		if b.stats.MemoryFull.Load() != 0 {
+			t.Error("events were dropped for another origin's streams")
+		}
+		b.hubs.bytes.Add("o", hubsBytesMax) // simulate other streams
+		b.publish(":\n")
+		if kept := b.stats.Bytes.Load(); kept > 1<<10 {
 			t.Errorf("%d bytes are kept though memory is full", kept)
 		}
 		b.publish(strings.Repeat("x", eventBytesMax+1))
 		b.want(fast, time.Second, ":\n", true)
 		for i := range hubsMax + 1 {
-			b.hubs.Subscribe(strconv.Itoa(i), 1, b.open)
+			b.hubs.Subscribe("o", strconv.Itoa(i), 1, b.open)
+		}
+		if b.hubs.Subscribe("neighbour", "other", 1, b.open) == nil {
+			t.Error("another origin's stream is not shared")
 		}
 		if s := &b.stats; s.TooSlow.Load() != 1 || s.TooLong.Load() != 1 || s.TooMany.Load() != 1 || s.MemoryFull.Load() == 0 {
 			t.Errorf("limits were not counted: %+v", s)
