@@ -48,6 +48,7 @@ var headlines = []headline{
 	{"100 kB disk hit, CPU", "disk", "100kB", []string{"nginx"}},
 	{"a visitor's passed request, CPU", "visitor", visitorPassedRow, []string{"nginx"}},
 	{"a visitor's stored miss, CPU", "visitor", visitorStoredRow, []string{"nginx"}},
+	{"a browser's miss of 100 kB of text, CPU", "browser", textMissRow, []string{"nginx"}},
 	{"1 kB stored miss, CPU", "miss", "1kB", []string{"nginx", "Traffic Server"}},
 	{"100 kB stored miss, CPU", "miss", "100kB", []string{"nginx", "Traffic Server"}},
 	{"1 kB pass-through, CPU", "pass", "1kB", []string{"nginx"}},

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -21,6 +22,8 @@ import (
 const (
 	zipfExponent               = 0.9
 	traceClients, traceStreams = 16, 4
+	// Every textInterval-th object is text, unless it has more than textKBMax. The others do not compress.
+	textInterval, textKBMax = 3, 256
 )
 
 // workloadTrace is a sequence of requests in two halves of equal length.
@@ -44,6 +47,9 @@ func newTrace(catalogue, half int) *workloadTrace {
 	t := &workloadTrace{warmup: paths[:half], measured: paths[half:]}
 	for i, object := range zipfDraws(random, catalogue, len(paths)) {
 		paths[i] = fmt.Sprintf("/video/%dkB.bin?n=%d", kB[object], object)
+		if object%textInterval == textInterval-1 && kB[object] <= textKBMax {
+			paths[i] = fmt.Sprintf("/text/%dkB.html?n=%d", kB[object], object)
+		}
 		if !seen[object] {
 			seen[object] = true
 			t.objects++
@@ -99,6 +105,7 @@ func (s *suite) replay(ctx context.Context, target *server, paths []string) ([]f
 			file := filepath.Join(s.dir, fmt.Sprint("h2load-", client))
 			defer os.Remove(file) // h2load would append to an existing log
 			cmd := exec.CommandContext(ctx, "h2load", "-n", strconv.Itoa(len(urls)), "-m", strconv.Itoa(traceStreams), "-i", "-",
+				"-H", "accept-encoding: "+browserCodings,
 				"--connection-inactivity-timeout=30s", "--connection-active-timeout=3m", "--log-file", file)
 			cmd.Stdin = strings.NewReader(strings.Join(urls, "\n"))
 			if out, err := cmd.CombinedOutput(); err != nil {
@@ -130,7 +137,7 @@ func replayHTTP3(ctx context.Context, target *server, paths []string) ([]float64
 				buf := make([]byte, 64<<10)
 				for i := client*traceStreams + stream; i < len(paths) && err == nil; i += traceClients * traceStreams {
 					began := time.Now()
-					_, err = fetchWith(ctx, transport, "https://"+target.udpAddr+paths[i], buf)
+					_, err = fetchWith(ctx, acceptingCodings{transport}, "https://"+target.udpAddr+paths[i], buf)
 					took[i] = time.Since(began).Seconds() * 1000
 				}
 				return err
@@ -140,6 +147,15 @@ func replayHTTP3(ctx context.Context, target *server, paths []string) ([]float64
 	err := streams.Wait()
 	slices.Sort(took)
 	return took, err
+}
+
+// acceptingCodings gives each request a browser's Accept-Encoding.
+type acceptingCodings struct{ http.RoundTripper }
+
+func (t acceptingCodings) RoundTrip(req *http.Request) (*http.Response, error) {
+	req = req.Clone(req.Context())
+	req.Header.Set("Accept-Encoding", browserCodings)
+	return t.RoundTripper.RoundTrip(req)
 }
 
 // parseH2loadLog returns the latency in milliseconds of each complete response with status 200.

@@ -25,7 +25,7 @@ const (
 var browserHeaders = []string{
 	"user-agent: Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/156.0.0.0 Safari/537.36",
 	"accept: text/html,application/xhtml+xml,application/xml;q=0.9,image/avif,image/webp,image/apng,*/*;q=0.8",
-	"accept-encoding: gzip, deflate, br, zstd",
+	"accept-encoding: " + browserCodings,
 	"accept-language: en-GB,en;q=0.9,de;q=0.8",
 	"priority: u=0, i",
 	`sec-ch-ua: "Chromium";v="156", "Not.A/Brand";v="24"`,
@@ -128,14 +128,19 @@ func originCountOf(ctx context.Context, url string, bodyBytes int64) (int, error
 	return strconv.Atoi(resp.Header.Get("X-Origin-Count"))
 }
 
-// loadVisitors sends as many requests as the origin's delay allows in d. Each connection has its own h2load,
-// because the connections of one h2load all request the same URLs.
+// loadVisitors sends as many requests as the origin's delay allows in d.
 func loadVisitors(ctx context.Context, _ *suite, target *server, spec *row, d time.Duration) (int64, error) {
-	requests := spec.streams * int(d/distantOriginDelay)
-	args := []string{"-n", strconv.Itoa(requests), "-m", strconv.Itoa(spec.streams), "-i", "-"}
+	var args []string
 	for _, line := range browserHeaders {
 		args = append(args, "-H", line)
 	}
+	return h2loadEach(ctx, target, spec, spec.streams*int(d/distantOriginDelay), args)
+}
+
+// h2loadEach sends a number of requests on each connection. Each has its own h2load, because the connections of one
+// h2load all request the same URLs.
+func h2loadEach(ctx context.Context, target *server, spec *row, requests int, args []string) (int64, error) {
+	args = append(args, "-n", strconv.Itoa(requests), "-m", strconv.Itoa(spec.streams), "-i", "-")
 	var loops loopGroup
 	for range spec.connections {
 		cmd := exec.CommandContext(ctx, "h2load", args...)

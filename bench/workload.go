@@ -30,7 +30,7 @@ const (
 
 // processorNote compares results from two machines, which one run cannot do.
 const processorNote = "\n\n**The ratio for the whole trace depends on the processor.** " +
-	"edge has cost about as much CPU time as nginx on a Xeon at 2.0 GHz, and about a fifth less on an EPYC. " +
+	"Without text, edge has cost about as much CPU time as nginx on a Xeon at 2.0 GHz, and about a fifth less on an EPYC. " +
 	"Compare releases only on one machine."
 
 // workloadServer describes a server in the workload topic. It is started with an empty cache for each
@@ -71,6 +71,8 @@ func measureWorkload(ctx context.Context, s *suite, t *benchmarkTopic) (*result,
 		"Each server has all cores, %d GiB of disk and a control group of %d MiB, which includes its page cache and counts its CPU. "+
 		"edge and Traffic Server have a %d MiB memory cache. Varnish has file storage and no access log, and includes hitch for TLS.",
 		traceClients, traceStreams, zipfExponent, catalogue, usual.objects, float64(usual.bytes)/1e9, half, s.rounds, workloadDiskGiB, workloadMemory>>20, workloadCache>>20)
+	r.Text += " A third of the objects are HTML, and requests have a browser's Accept-Encoding. " +
+		"edge stores compressed copies, nginx uses gzip at level 4 for each response, and the others do not compress."
 	r.Note = fmt.Sprintf("In the HTTP/3 rows, quic-go's client sends the measured requests to another node, and nginx still uses HTTP/2. "+
 		"The 10× rows draw as many requests from ten times the objects and reach %d of them, %.1f GB. With %d GiB, the disk again holds them all. "+
 		"More of the requests are misses, so compare the ratios to nginx.", large.objects, float64(large.bytes)/1e9, workloadLargeDiskGiB)
@@ -217,7 +219,7 @@ func (s *suite) startWorkloadEdge(ctx context.Context, diskGiB int) (*server, er
 }
 
 func (s *suite) startWorkloadNginx(ctx context.Context, diskGiB int) (*server, error) {
-	srv, _, err := s.runNginx(ctx, runtime.NumCPU(), diskGiB)
+	srv, _, err := s.runNginx(ctx, runtime.NumCPU(), diskGiB, nginxGzip)
 	return srv, err
 }
 

@@ -20,7 +20,8 @@ func TestTrace(t *testing.T) {
 	requests, byRank, bytes := map[string]int{}, map[string]float64{}, int64(0)
 	count := func(paths []string) (objects int) {
 		for _, path := range paths {
-			kB, rank, _ := strings.Cut(strings.TrimPrefix(path, "/video/"), "kB.bin?n=")
+			file, rank, _ := strings.Cut(path, "?n=")
+			kB, _, _ := strings.Cut(file[strings.LastIndexByte(file, '/')+1:], "kB")
 			byRank[rank]++
 			if requests[path]++; requests[path] == 1 {
 				size, _ := strconv.ParseInt(kB, 10, 64)
@@ -38,6 +39,15 @@ func TestTrace(t *testing.T) {
 	}
 	if exponent := math.Log10(byRank["0"] / byRank["9"]); math.Abs(exponent-0.9) > 0.04 {
 		t.Errorf("exponent %.2f, want about 0.9", exponent)
+	}
+	texts := 0
+	for path := range requests {
+		if strings.HasPrefix(path, "/text/") {
+			texts++
+		}
+	}
+	if part := float64(texts) / float64(all); math.Abs(part-0.33) > 0.01 {
+		t.Errorf("%.2f of the objects are text, want a third", part)
 	}
 	if !slices.Equal(newTrace(100, 100).measured, newTrace(100, 100).measured) {
 		t.Error("the trace differs between runs")

@@ -44,6 +44,7 @@ Examples:
   curl -i http://127.0.0.1:9000/_origin/                     a list of all test endpoints
   curl -i 'http://127.0.0.1:9000/_origin/respond?status=503' a chosen status code
   curl -r 0-9 http://127.0.0.1:9000/video/10GB.bin | xxd     a large body in ranges
+  curl http://127.0.0.1:9000/text/100kB.html                 a page that compresses well
   curl http://127.0.0.1:9000/_origin/stats                   request counts by path`
 
 func main() {

@@ -24,15 +24,18 @@ import (
 
 // Script is the test origin's handler. It is safe for concurrent use.
 type Script struct {
-	site           func() site // built on first use
-	requests       counters    // by path
-	targets        counters    // by whole target, for "fail" and X-Origin-Count
+	site           func() site   // built on first use
+	sampleText     func() []byte // likewise
+	requests       counters      // by path
+	targets        counters      // by whole target, for "fail" and X-Origin-Count
 	activeRequests atomic.Int64
 	peakActive     atomic.Int64
 }
 
 // New returns an origin whose counters are at zero.
-func New() *Script { return &Script{site: sync.OnceValue(newSite)} }
+func New() *Script {
+	return &Script{site: sync.OnceValue(newSite), sampleText: sync.OnceValue(newText)}
+}
 
 // Requests returns the number of requests for path, which is the raw target without its query.
 func (s *Script) Requests(path string) int64 { return s.requests.get(path) }
@@ -69,6 +72,8 @@ func (s *Script) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		s.echo(w, r) // with extra leading slashes
 	case strings.HasPrefix(path, "/video/"):
 		s.video(w, r, path)
+	case strings.HasPrefix(path, "/text/"):
+		s.text(w, r, path)
 	default:
 		s.site().serve(w, r, path)
 	}
