@@ -93,17 +93,20 @@ func (c Config) Validate(report func(path, problem string)) {
 	if len(c.Tokens) > tokensMax {
 		report("tokens", fmt.Sprintf("too many tokens (%d): the limit is %d", len(c.Tokens), tokensMax))
 	}
-	seen, hashes := make(map[string]bool, len(c.Tokens)), make(map[string]bool, len(c.Tokens))
+	indexByName := make(map[string]int, len(c.Tokens))
+	indexByHash := make(map[string]int, len(c.Tokens))
 	for i, t := range c.Tokens {
 		prefix := fmt.Sprintf("tokens[%d].", i)
 		t.validate(func(path, problem string) { report(prefix+path, problem) })
-		if t.Name != "" && seen[t.Name] {
-			report(prefix+"name", fmt.Sprintf("%q is used twice: give each token a unique name", t.Name))
+		if other, taken := indexByName[t.Name]; taken && t.Name != "" {
+			report(prefix+"name", fmt.Sprintf("%q is already used by admin.tokens[%d]: give each token a unique name", t.Name, other))
 		}
-		if hash := strings.ToLower(t.SHA256); hash != "" && hashes[hash] {
-			report(prefix+"sha256", "is the same as another token's hash: create each token with `edge token new`")
+		hash := strings.ToLower(t.SHA256)
+		if other, taken := indexByHash[hash]; taken && hash != "" {
+			report(prefix+"sha256", fmt.Sprintf("is also the hash of admin.tokens[%d]: create each token with `edge token new`", other))
 		}
-		seen[t.Name], hashes[strings.ToLower(t.SHA256)] = true, true
+		indexByName[t.Name] = i
+		indexByHash[hash] = i
 	}
 }
 

@@ -47,22 +47,25 @@ func oddSpaceAdvice(line string) string {
 }
 
 // reportSyntaxError reports a YAML syntax error, with a hint for fixing it.
-func (d *decoder) reportSyntaxError(err error) {
+func (d *decoder) reportSyntaxError(file sourceFile, err error) {
 	line, message := 0, err.Error()
 	if at, ok := errors.AsType[*yaml.LoadError](err); ok {
 		line, message = at.Mark.Line, at.Message
 	}
-	line, advice := d.syntaxAdvice(line)
-	d.add(Problem{d.fileName, line, "", "invalid YAML: " + strings.TrimPrefix(message, "yaml: ") + ": " + advice})
+	line, advice := d.lines[file.linesBefore:].syntaxAdvice(line)
+	d.add(Problem{file.name, line, "", "invalid YAML: " + strings.TrimPrefix(message, "yaml: ") + ": " + advice})
 }
 
+// fileLines is a text, split into lines.
+type fileLines []string
+
 // syntaxAdvice returns the likely line and fix of an error that the parser has noticed at a line.
-func (d *decoder) syntaxAdvice(noticedAt int) (line int, advice string) {
-	if advice := oddSpaceAdvice(d.lineText(noticedAt)); advice != "" {
+func (lines fileLines) syntaxAdvice(noticedAt int) (line int, advice string) {
+	if advice := oddSpaceAdvice(lines.text(noticedAt)); advice != "" {
 		return noticedAt, advice
 	}
 	for _, hint := range syntaxHints {
-		found := hint.line.FindStringSubmatch(d.lineText(noticedAt))
+		found := hint.line.FindStringSubmatch(lines.text(noticedAt))
 		if len(found) > 1 {
 			return noticedAt, fmt.Sprintf("%s: write %q", hint.advice, found[1])
 		}
@@ -71,19 +74,19 @@ func (d *decoder) syntaxAdvice(noticedAt int) (line int, advice string) {
 		}
 	}
 	for line := noticedAt - 1; line > 0; line-- { // a key before an odd space begins a text of several lines
-		if advice := oddSpaceAdvice(d.lineText(line)); advice != "" {
+		if advice := oddSpaceAdvice(lines.text(line)); advice != "" {
 			return line, advice
 		}
 	}
 	return noticedAt, "check the indentation and quotes on this line and the previous line"
 }
 
-// lineText returns a line of the file, or "" if there is none with that number.
-func (d *decoder) lineText(number int) string {
-	if number < 1 || number > len(d.lines) {
+// text returns a line, or "" if there is none with that number.
+func (lines fileLines) text(number int) string {
+	if number < 1 || number > len(lines) {
 		return ""
 	}
-	return d.lines[number-1]
+	return lines[number-1]
 }
 
 // addressListKeys are the lists in which a bare number is probably meant as a port.

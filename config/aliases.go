@@ -61,18 +61,27 @@ func (d *decoder) decodeOnce(n *yaml.Node, path string, out reflect.Value, decod
 // fileMap tells where the keys of a configuration are written, and which values came from secret files.
 // Inside a list or map, it has only the paths of the first use.
 type fileMap struct {
+	files       sourceFiles
 	lineByPath  map[string]int
 	secretPaths map[string]bool
 	firstUses   map[string]string // the path of the first use of a list or map, by that of each later one
 }
 
 // line returns the line of a key, or 0 if it is not in the file.
-func (m fileMap) line(path string) int { return m.lineByPath[m.firstUse(path)] }
+func (m *fileMap) line(path string) int { return m.lineByPath[m.firstUse(path)] }
 
-func (m fileMap) isSecret(path string) bool { return m.secretPaths[m.firstUse(path)] }
+// nearestLine returns the line of a key, or of the nearest enclosing key that is in the file.
+func (m *fileMap) nearestLine(path string) (line int) {
+	for at := path; line == 0 && at != ""; at = parentPath(at) {
+		line = m.line(at)
+	}
+	return line
+}
+
+func (m *fileMap) isSecret(path string) bool { return m.secretPaths[m.firstUse(path)] }
 
 // firstUse returns the path under which a key was decoded.
-func (m fileMap) firstUse(path string) string {
+func (m *fileMap) firstUse(path string) string {
 	written := path
 	for written != "" && m.lineByPath[written] == 0 {
 		written = parentPath(written)

@@ -9,8 +9,9 @@ func LoadAny(path string) (*Config, error) {
 		return nil, err
 	}
 	d := newDecoder(path, os.LookupEnv)
-	c := &Config{fileMap: d.fileMap}
+	c := new(Config)
 	d.decodeDocument(data, c)
-	dnsOnly := !d.aborted && c.DNS != nil && len(c.Hosts)+len(c.Origins)+len(c.Streams)+len(c.Server.HTTP)+len(c.Server.HTTPS) == 0
+	dnsOnly := !d.aborted && c.DNS != nil &&
+		len(c.Hosts)+len(c.Origins)+len(c.Streams)+len(c.Server.HTTP)+len(c.Server.HTTPS) == 0
 	return parse(path, data, os.LookupEnv, thisMachine(), &Config{dnsOnly: dnsOnly})
 }

@@ -26,11 +26,12 @@ const (
 // stops at the first duplicate key, gives no path, and has messages such as "cannot construct !!str
 // into int". The target types bound its recursion.
 type decoder struct {
-	fileName string
-	env      func(string) (string, bool)
-	lines    []string // the file's text, for advice
+	fileName    string
+	env         func(string) (string, bool)
+	lines       fileLines // the text of all files, for advice
+	mainAnchors map[string]*yaml.Node
 	// A validation problem is reported at the line of its key, or of the nearest enclosing key in the file.
-	fileMap
+	*fileMap
 	// failedPaths holds the paths that failed to decode, and failedPathsAndAncestors those paths and
 	// their ancestors. Validation problems there are only consequences, so they are suppressed.
 	failedPaths, failedPathsAndAncestors map[string]bool
@@ -54,7 +55,10 @@ type decoder struct {
 func newDecoder(name string, env func(string) (string, bool)) *decoder {
 	return &decoder{
 		fileName: name, env: env,
-		fileMap:     fileMap{lineByPath: map[string]int{}, secretPaths: map[string]bool{}, firstUses: map[string]string{}},
+		fileMap: &fileMap{
+			files: sourceFiles{{name: name}}, lineByPath: map[string]int{}, secretPaths: map[string]bool{},
+			firstUses: map[string]string{},
+		},
 		failedPaths: make(map[string]bool), failedPathsAndAncestors: make(map[string]bool),
 		fieldCache: make(map[reflect.Type]map[string][]int), decoded: make(map[nodeUse]decodedNode),
 	}
@@ -64,7 +68,11 @@ func (d *decoder) err() error {
 	if len(d.problems) == 0 {
 		return nil
 	}
-	return newError(d.problems, d.omittedProblems, d.causes...)
+	e := newError(slices.Clone(d.problems), d.omittedProblems, d.causes...)
+	for i, p := range e.Problems {
+		e.Problems[i] = d.localize(p)
+	}
+	return e
 }
 
 // report records a validation problem, unless it follows from a decoding error.
@@ -84,7 +92,7 @@ func (d *decoder) report(path, text string) {
 			break
 		}
 	}
-	d.add(Problem{d.fileName, line, path, text})
+	d.add(Problem{Line: line, Path: path, Text: text})
 }
 
 // warn records a warning about a valid setting that is probably a mistake.
@@ -97,25 +105,17 @@ func (d *decoder) warn(path, text string) {
 	if len(text) > warningBytesMax {
 		text = strings.ToValidUTF8(text[:warningBytesMax], "") + "..."
 	}
-	d.warnings = append(d.warnings, Problem{d.fileName, d.nearestLine(path), path, text})
-}
-
-// nearestLine returns the line of a key, or of the nearest enclosing key that is in the file.
-func (d *decoder) nearestLine(path string) (line int) {
-	for at := path; line == 0 && at != ""; at = parentPath(at) {
-		line = d.line(at)
-	}
-	return line
+	d.warnings = append(d.warnings, Problem{Line: d.nearestLine(path), Path: path, Text: text})
 }
 
 // decodeError records a decoding error and marks path as failed.
 func (d *decoder) decodeError(line int, path, format string, args ...any) {
 	d.markFailed(path)
 	text := fmt.Sprintf(format, args...)
-	if advice := oddSpaceAdvice(d.lineText(line)); advice != "" {
+	if advice := oddSpaceAdvice(d.lines.text(line)); advice != "" {
 		text += "; " + advice
 	}
-	d.add(Problem{d.fileName, line, path, text})
+	d.add(Problem{Line: line, Path: path, Text: text})
 }
 
 func (d *decoder) markFailed(path string) {
@@ -138,39 +138,58 @@ func (d *decoder) add(p Problem) {
 
 // decodeDocument decodes the only YAML document in data into out, a pointer to a struct.
 func (d *decoder) decodeDocument(data []byte, out any) {
-	d.aborted = true
-	text, err := textfile.ReadFrom(bytes.NewReader(data), d.fileName, fileBytesMax)
+	anchors := new(anchorScope)
+	root := d.parseDocument(data, anchors, "is empty: configure at least a listener, an origin and a host")
+	d.mainAnchors = anchors.own
+	d.aborted = root == nil
+	if root != nil {
+		d.decode(root, "", reflect.ValueOf(out).Elem())
+	}
+}
+
+// parseDocument returns the block of keys that the last of d.files holds, or else records a problem and returns nil.
+func (d *decoder) parseDocument(data []byte, anchors *anchorScope, ifEmpty string) *yaml.Node {
+	root := d.parseValue(data, anchors, ifEmpty)
+	if root == nil || !d.expectKind(root, root.Line, "", yaml.MappingNode) {
+		return nil
+	}
+	return root
+}
+
+func (d *decoder) parseValue(data []byte, anchors *anchorScope, ifEmpty string) *yaml.Node {
+	file := d.files[len(d.files)-1]
+	text, err := textfile.ReadFrom(bytes.NewReader(data), file.name, fileBytesMax)
 	if err == nil {
-		err = textfile.CheckUTF8(d.fileName, text)
+		err = textfile.CheckUTF8(file.name, text)
 	}
 	if at, ok := errors.AsType[*textfile.Error](err); ok {
-		d.decodeError(at.Line, "", "%v", at.Err)
-		return
+		d.add(Problem{File: file.name, Line: at.Line, Text: at.Err.Error()})
+		return nil
 	}
 	// The library parses YAML 1.2 but rejects that version directive, so comment it out.
 	if rest, ok := strings.CutPrefix(text, "%YAML 1."); ok {
 		text = "# " + rest
 	}
-	d.lines = strings.Split(text, "\n")
+	d.lines = slices.AppendSeq(d.lines, strings.SplitSeq(text, "\n"))
 	var documents []yaml.Node
 	limits := loaderlimits.New(loaderlimits.DepthValue(depthMax))
-	if err := yaml.Load([]byte(text), &documents, yaml.WithAllDocuments(), yaml.WithPlugin(limits)); err != nil {
-		d.reportSyntaxError(err)
-		return
+	if err := yaml.Load([]byte(text), &documents, yaml.WithAllDocuments(), yaml.WithPlugin(limits, anchors)); err != nil {
+		d.reportSyntaxError(file, err)
+		return nil
 	}
 	if len(documents) > 1 {
-		d.decodeError(documents[1].Line, "", "a second YAML document starts here: the file must contain only one")
-		return
+		d.decodeError(file.linesBefore+documents[1].Line, "", "a second YAML document starts here: the file must contain only one")
+		return nil
 	}
 	if len(documents) == 0 || len(documents[0].Content) == 0 || isNull(documents[0].Content[0]) {
-		d.decodeError(0, "", "is empty: configure at least a listener, an origin and a host")
-		return
+		d.add(Problem{File: file.name, Text: ifEmpty})
+		return nil
 	}
 	root := documents[0].Content[0]
-	if d.expectKind(root, root.Line, "", yaml.MappingNode) {
-		d.aborted = false
-		d.decode(root, "", reflect.ValueOf(out).Elem())
+	if file.linesBefore > 0 {
+		addToLines(root, file.linesBefore)
 	}
+	return root
 }
 
 func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null" }
@@ -255,6 +274,9 @@ func (d *decoder) decodeStruct(n *yaml.Node, path string, out reflect.Value, see
 		d.fieldCache[out.Type()] = fields
 	}
 	for key, value := range d.pairs(n, path, seen) {
+		if path == "" && isAnchorHolder(key.Value) {
+			continue
+		}
 		at := joinPath(path, key.Value)
 		d.lineByPath[at] = key.Line
 		index, known := fields[key.Value]
@@ -281,8 +303,13 @@ func (d *decoder) decodeMap(n *yaml.Node, path string, out reflect.Value) {
 
 func (d *decoder) decodeSlice(n *yaml.Node, path string, out reflect.Value) {
 	out.Set(reflect.MakeSlice(out.Type(), 0, min(len(n.Content), 1024)))
-	for i, item := range n.Content {
-		at := joinPath(path, "["+strconv.Itoa(i)+"]")
+	d.appendItems(n, path, out)
+	out.SetCap(out.Len()) // so that no user of an alias appends in place
+}
+
+func (d *decoder) appendItems(n *yaml.Node, path string, out reflect.Value) {
+	for _, item := range n.Content {
+		at := joinPath(path, "["+strconv.Itoa(out.Len())+"]")
 		d.lineByPath[at] = item.Line
 		element := reflect.New(out.Type().Elem()).Elem()
 		d.decode(item, at, element)
@@ -291,7 +318,6 @@ func (d *decoder) decodeSlice(n *yaml.Node, path string, out reflect.Value) {
 		}
 		out.Set(reflect.Append(out, element))
 	}
-	out.SetCap(out.Len()) // so that no user of an alias appends in place
 }
 
 // pairs yields each key of a mapping once, with its value: the mapping's own keys, and then the others from its merge
@@ -304,10 +330,11 @@ func (d *decoder) pairs(n *yaml.Node, path string, seen map[string]int) func(yie
 				continue
 			}
 			if key.Kind != yaml.ScalarNode {
-				d.add(Problem{d.fileName, key.Line, path, "has a list or block as a key: use a plain name"})
+				d.add(Problem{Line: key.Line, Path: path, Text: "has a list or block as a key: use a plain name"})
 				continue
 			}
 			if first, ok := seen[key.Value]; ok {
+				_, first = d.files.locate(first)
 				d.decodeError(key.Line, joinPath(path, key.Value), "duplicate key, first set on line %d: remove one", first)
 				continue
 			}

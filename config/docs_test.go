@@ -389,6 +389,9 @@ func TestDocumentsShowRealKeys(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, block := range regexp.MustCompile("(?ms)^```yaml\n(.*?)^```$").FindAllSubmatch(text, -1) {
+			if bytes.HasPrefix(block[1], []byte("# sites/")) || bytes.HasPrefix(block[1], []byte("# tests/")) {
+				continue // they need the page's other files, and TestManySitesGuide uses them
+			}
 			if bytes.HasPrefix(block[1], []byte("scrape_configs:")) || bytes.Contains(block[1], []byte("ansible_host:")) ||
 				bytes.Contains(block[1], []byte("htp:")) || bytes.HasPrefix(block[1], []byte("# in kustomization.yaml")) {
 				continue // files of Prometheus, Ansible and kustomize, and the example of errors

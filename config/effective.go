@@ -20,6 +20,9 @@ import (
 // repeatedItemsMax is the length up to which Effective repeats a shared list of addresses, users or redirects.
 const repeatedItemsMax = 100
 
+// includeKey is not printed, because the entries of the included files are.
+const includeKey = "include"
+
 // A printer turns a configuration into YAML nodes.
 type printer struct {
 	*Config
@@ -55,7 +58,7 @@ func (c printer) parts(yield func(key string, part *yaml.Node) bool) {
 	for field, v := range reflect.ValueOf(c.Config).Elem().Fields() {
 		more := true
 		switch key, _ := yamlKey(field); {
-		case key == "":
+		case key == "" || key == includeKey:
 		case key == "hosts" && v.Len() > 0:
 			for i := 0; more && i < v.Len(); i++ {
 				host := c.explicitNode(joinPath(key, "["+strconv.Itoa(i)+"]"), v.Index(i))
@@ -85,7 +88,7 @@ func (c *Config) WriteJSON(w io.Writer) error {
 	for i := range all.NumField() {
 		key, _ := yamlKey(all.Type().Field(i))
 		value := all.Field(i)
-		if key == "" {
+		if key == "" || key == includeKey {
 			continue
 		}
 		if value.Kind() == reflect.Slice && value.Len() > 0 {

@@ -106,7 +106,13 @@ func generateSchema(t *testing.T) []byte {
 	s := r.ReflectFromType(reflect.TypeFor[Config]())
 	s.Title = "edge.yaml"
 	s.Description = "Configuration of an edge node."
-	s.AnyOf = []*jsonschema.Schema{{Required: requiredKeys[""]}, {Required: []string{"streams"}}}
+	s.PatternProperties = map[string]*jsonschema.Schema{"^x-": {Description: "Ignored: a place for anchors."}}
+	s.AnyOf = []*jsonschema.Schema{
+		{Required: requiredKeys[""]}, {Required: []string{"server", "include"}}, {Required: []string{"streams"}},
+		{ // an included file
+			MinProperties: new(uint64(1)), PropertyNames: &jsonschema.Schema{Pattern: "^(origins|hosts|admin|x-.*)$"},
+		},
+	}
 	for name, keys := range requiredKeys {
 		if name == "" {
 			continue
@@ -193,6 +199,8 @@ func TestSchemaAcceptsWhatParseAccepts(t *testing.T) {
 		}
 		good[file] = text
 	}
+	good["including"] = []byte(includingFile)
+	good["included"] = []byte("x-rules: &members []\n" + siteFile("a") + tokenEntry("a", "a"))
 	good["least"] = txtarFile(t, "testdata/effective/least.txt", "edge.yaml")
 	good["defaults"] = txtarFile(t, "testdata/effective/least.txt", "want")
 	good["effective"] = txtarFile(t, "testdata/effective/full.txt", "want")

@@ -31,7 +31,8 @@ var secretFileKeys = regexp.MustCompile(
 func (c *Config) CheckSecretFiles() error {
 	var problems []string
 	report := func(path string, err error) {
-		problems = append(problems, fmt.Sprintf("%s: %s: %v", c.Position(path), path, err))
+		local, _ := c.files.localPath(path)
+		problems = append(problems, fmt.Sprintf("%s: %s: %v", c.Position(path), local, err))
 	}
 	checkKeyPair("admin.tls", c.Admin.TLS.Cert, c.Admin.TLS.Key, report)
 	if c.Admin.UsesTokenFile() {

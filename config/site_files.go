@@ -45,7 +45,7 @@ func (c *Config) findSiteFiles() map[string][]int {
 // active configuration does not name. A new process would start without that file, and fail a site that works.
 func (r *Reloader) CheckNewSiteFiles() error {
 	current := r.Current()
-	if r.path == "" || fileDigest(r.path) == current.hash {
+	if r.path == "" || (fileDigest(r.path) == current.hash && len(current.Include) == 0) {
 		return nil
 	}
 	next, err := load(r.path, current)

@@ -203,6 +203,9 @@ var limitProblemTypes = func() map[*limit]*view.ProblemType {
 
 // The files of sites.
 var (
+	includesChanged = addToTable(view.AreaNodes, "included-files-changed", view.Warning,
+		"included files differ from the loaded ones",
+		"Run `edge reload` when the files are complete. A restart would load them too.")
 	siteFileUnusable = addToTable(view.AreaNodes, "site-file-unusable", view.Critical,
 		"cannot use NAME",
 		"Restore the file or folder, and run `edge reload`.")

@@ -101,6 +101,7 @@ store:
       bytes: 200GiB
       write_rate: 100MB
 publish: {bytes: 20GiB, keep: 10, previous: 48h, previews: {max: 20, bytes: 1GiB, ttl: 72h}}
+include: []
 origins:
   web:
     url: https://origin.example.com
