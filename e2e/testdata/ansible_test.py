@@ -92,6 +92,21 @@ class ControlMachine(unittest.TestCase):
             self.assertEqual(names("{tokens: [{name: ci}]}", ["secrets/admin.token"], prometheus), ["ci", *more])
         self.assertEqual((names("{}"), names("*other")), ([], []))
 
+    def test_folder_of_sites(self):
+        with tempfile.TemporaryDirectory() as inventory:
+            action = object.__new__(control.ActionModule)
+            action.variables = {"inventory_dir": inventory, "inventory_hostname": "a"}
+            action.var = {"edge_config": "edge.yaml", "edge_files": [], "edge_sites": "clients"}.get
+            action.read, action.cluster = lambda path: pathlib.Path(path).read_bytes(), dict
+            pathlib.Path(inventory, "edge.yaml").write_text("include: [sites/*.yaml]")
+            self.assertRaisesRegex(control.Failure, "not a folder", action.files)
+            os.mkdir(inventory + "/clients")
+            pathlib.Path(inventory, "clients/.keep").touch()
+            pathlib.Path(inventory, "clients/a.yaml").write_text("admin: {tokens: [{name: a}]}")
+            files = action.files()
+            self.assertEqual(sorted(files), ["edge.yaml", "sites/a.yaml"])
+            self.assertIn(node.OPERATOR_HASH, base64.b64decode(files["edge.yaml"]))
+
     def test_rollout_order(self):
         plans = [{"node": name, "running": name != "new", "restorable": name not in ("new", "edited"), "changes": name != "current"}
                  for name in ("new", "edited", "current", "b", "a")]
@@ -181,10 +196,13 @@ class RunningNode(unittest.TestCase):
         stdout = json.dumps({"certificates": self.certificates.pop(0)}) if args[0] == "certs" and self.certificates else ""
         return types.SimpleNamespace(returncode=int(bool(error)), error=error, stdout=stdout.encode(), stderr=b"")
 
-    def step(self, name, config=None, hosts=(), urls=(), timeout=0, maintenance=()):
+    def step(self, name, config=None, hosts=(), urls=(), timeout=0, maintenance=(), sites=None):
         params = {"files": {"edge.yaml": base64.b64encode(config.encode())} if config else {}, "package_name": None, "urls": urls,
                   "changed_hosts": list(hosts), "node": "a", "expect_peer": False, "watch_seconds": 0, "timeout_seconds": timeout,
                   "maintenance_hosts": maintenance}
+        if sites is not None:
+            params["own_sites"] = True
+            params["files"].update({"sites/" + name: base64.b64encode(text.encode()) for name, text in sites.items()})
         self.commands.clear()
         self.module = mock.Mock(params=params, check_mode=False)
         return getattr(node.Node(self.module), name)()
@@ -197,6 +215,26 @@ class RunningNode(unittest.TestCase):
         self.assertEqual((self.config.read_text(), self.purged()), ("wrong", []))
         self.step("undo")
         self.assertEqual((self.config.read_text(), self.purged(), os.listdir(node.STATE)), ("right", ["--host www.test"], []))
+
+    def test_sites_are_copied_removed_and_restored(self):
+        folder = self.config.parent / "sites"
+
+        def on_node():
+            return {path.name: path.read_text() for path in folder.iterdir()}
+
+        self.step("apply", "right", sites={"a.yaml": "a", "b.yaml": "b"})
+        self.step("commit")
+        self.step("apply", "right")
+        self.step("commit")
+        self.assertEqual(on_node(), {"a.yaml": "a", "b.yaml": "b"})
+        self.step("apply", "right", sites={"b.yaml": "new", "c.yaml": "c"})
+        self.assertEqual(on_node(), {"b.yaml": "new", "c.yaml": "c"})
+        self.assertIn("edge reload", self.commands)
+        self.step("undo")
+        self.assertEqual(on_node(), {"a.yaml": "a", "b.yaml": "b"})
+        view = str(self.config.parent.parent / "view") + "/"
+        node.check_config(node.EDGE, view, {"sites/a.yaml": None, "sites/b.yaml": node.ETC.encode()}, own_sites=True)
+        self.assertEqual({path.name: path.read_text() for path in pathlib.Path(view, "sites").iterdir()}, {"b.yaml": view})
 
     def outcome(self, before, after, **args):
         """Tries a change with these results of probes, and then restores the node."""

@@ -104,6 +104,11 @@ def lists_tokens(shared, path):
         return False
 
 
+def mentions_tokens(site, path):
+    """A site's file may use the anchors of edge.yaml, so it is not parsed. A wrong yes only lists the node's own token."""
+    return any(re.search(rb"^[^#]*\btokens\b", line) for line in config_lines(site, path))
+
+
 def with_operator(admin):
     """Returns an admin section that also lists the node's own token."""
     tokens = admin.get("tokens") or []
@@ -263,7 +268,7 @@ class ActionModule(ActionBase):
         return {"changed": any([self.write_for_prometheus(name, content, 0o644) for name, content in files.items()])}
 
     def plan(self):
-        result = self.call_with_package("plan", files=self.files())
+        result = self.call_with_package("plan", files=self.files(), own_sites=bool(self.var("edge_sites")))
         if result.get("failed"):
             return result
         before, after = result.pop("before"), result.pop("after")
@@ -299,7 +304,8 @@ class ActionModule(ActionBase):
             files["cluster.secret"] = self.variables["edge_secret"]
         canary = schedule["batches"][0] == [node]
         result = self.call_with_package(
-            "apply", run=plan["run"], node=node, files=files, maintenance_hosts=plan["maintenance_hosts"],
+            "apply", run=plan["run"], node=node, files=files, own_sites=bool(self.var("edge_sites")),
+            maintenance_hosts=plan["maintenance_hosts"],
             # A new node may be the last to be undone, and peers copy from it until then.
             changed_hosts=(plan if plan["running"] else schedule)["changed_hosts"],
             expect_peer=not canary or plan["has_peer"] or any(other != node for other in schedule["clustered"]),
@@ -330,15 +336,26 @@ class ActionModule(ActionBase):
     def files(self):
         """Returns the node's files for /etc/edge, in base64."""
         path = self.path(self.var("edge_config"))
-        changes_admin = self.var("edge_prometheus") or (not self.has_shared_token() and lists_tokens(self.read(path), path))
+        sites = self.sites()
+        has_tokens = lists_tokens(self.read(path), path) or any(mentions_tokens(content, name) for name, content in sites.items())
+        changes_admin = self.var("edge_prometheus") or (not self.has_shared_token() and has_tokens)
         files = {"edge.yaml": node_config(self.read(path), path, self.variables["inventory_hostname"], self.cluster(),
-                                          self.admin if changes_admin else None)}
+                                          self.admin if changes_admin else None), **sites}
         for path in map(self.path, as_list(self.var("edge_files"))):
             name = os.path.basename(path)
             if name in files:
                 raise Failure(f"edge_files: {path} would overwrite another file named {name}: rename or remove it")
             files[name] = self.read(path)
         return {name: base64.b64encode(content).decode() for name, content in files.items()}
+
+    def sites(self):
+        """Returns the files of the folder edge_sites, except dotfiles, by their names below /etc/edge."""
+        if not self.var("edge_sites"):
+            return {}
+        folder = self.path(self.var("edge_sites"))
+        if not os.path.isdir(folder):  # it must not count as empty, which would remove every site
+            raise Failure(f"edge_sites: {folder} is not a folder; relative paths start at the inventory's directory")
+        return {"sites/" + name: self.read(os.path.join(folder, name)) for name in os.listdir(folder) if not name.startswith(".")}
 
     def cluster(self):
         hostvars = self.variables["hostvars"]

@@ -3,6 +3,7 @@ edge_group: edge
 edge_package: ""
 edge_config: edge.yaml
 edge_files: []
+edge_sites: ""
 edge_urls: []
 edge_public: []
 edge_site: ""
