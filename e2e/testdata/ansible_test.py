@@ -286,18 +286,17 @@ class RunningNode(unittest.TestCase):
         self.assertEqual(outcome(MAINTENANCE, errors, maintenance=["www.test"]), "undone")
 
     def test_stalled_disk_only_warns(self):
-        source = pathlib.Path(__file__).resolve().parents[2] / "node" / "stalled_disk.go"
+        source = pathlib.Path(__file__).resolve().parents[2] / "node" / "problem_types.go"
         self.assertIn(f'"{node.STALLED_DISK}"', source.read_text())
         state = {"not_ready": [], "problems": [{"level": "degraded", "what": node.STALLED_DISK, "nodes": ["a"]}]}
         with mock.patch.object(node, "status", lambda: (state, "")):
             self.assertEqual(self.outcome([OK], [OK]), "warned")
 
     def test_closed_address_and_removed_certificate_only_warn(self):
-        sources = pathlib.Path(__file__).resolve().parents[2] / "node"
-        text = "".join((sources / name).read_text() for name in ("reachability.go", "lost_certificates.go", "dns_warnings.go"))
-        kinds = [rest.split('"')[0] for rest in text.split('view.Critical, "')[1:]]
-        self.assertCountEqual(kinds, node.WARNING_KINDS)
-        for kind in kinds:
+        source = pathlib.Path(__file__).resolve().parents[2] / "node" / "problem_types.go"
+        critical = [rest.split('"')[1] for rest in source.read_text().split("view.Critical,")[1:]]
+        for kind in node.WARNING_KINDS:
+            self.assertIn(kind, critical)
             problem = {"level": "critical", "what": kind.replace("NAME", "b"), "kind": kind, "nodes": ["a"]}
 
             def status(new=problem):
