@@ -61,7 +61,10 @@ hosts:
 		{"c.test", "//T/4000000000//1/SECRET?a", "https://other.test/?src=%2Ft%2f4000000000%2F1%2FSECRET%2Fa", 0},
 		{"a.test", "/2026/12/play?sig=SECRET&src=https://c.test/t/4000000000/1/SECRET/a/b", "", 0},
 		{"c.test", "/a/b?_HLS_msn=7&CMCD=SECRET", "", 0},
-		{"b.test", "/?sig=of-the-origin", "https://a.test:8443/files/a?sig=SECRET", 0},
+		{"b.test", "/?sig=SECRET", "https://a.test:8443/files/a?sig=SECRET", 0},
+		{"b.test", "/view?file=https%3A%2F%2Fa.test%2Ffiles%2Fa%3Fsig%3DSECRET", "https://other.test/?to=/a%253Fsig%3DSECRET", 0},
+		{"b.test", "/https%3A%2F%2Fa.test%2Ffiles%2Fa%3Fsig%3DSECRET", "/%2Ft%2F4000000000%2F1%2FSECRET%2Fa", 0},
+		{"b.test", "/in?to=https%3A%2F%2FSECRET%40a.test", "https://other.test/?to=ftp%253A%252F%252FSECRET%2540a.test", 0},
 		{"b.test", "http://SECRET@a.test/files/a?sig=SECRET", "https://SECRET@c.test/t/4000000000/1/SECRET/a/", 0},
 		{"SECRET@a.test", "/files/a?sig=SECRET", "https://SECRET@a.test/files/a?sig=SECRET", 0},
 	} {

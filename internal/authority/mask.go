@@ -2,22 +2,47 @@ package authority
 
 // mask.go keeps the user names and passwords in URLs out of logs.
 
-import "strings"
+import (
+	"strings"
+	"unsafe"
+)
 
-// Masked is AppendMasked for a string. It allocates only if text contains "@".
+// MayHaveUserinfo is a quick test of whether AppendMasked could change text.
+func MayHaveUserinfo(text string) bool {
+	return strings.Contains(text, "@") || mayHaveEscapedUserinfo(text)
+}
+
+func mayHaveEscapedUserinfo(text string) bool {
+	return (strings.Contains(text, "%") || strings.Contains(text, `\`)) &&
+		(strings.Contains(text, "@") || strings.Contains(text, "40"))
+}
+
+// Masked is AppendMasked for a string. It allocates only if MayHaveUserinfo is true.
 func Masked(text string) string {
-	if !strings.Contains(text, "@") {
+	if !MayHaveUserinfo(text) {
 		return text
 	}
 	return string(AppendMasked(nil, text))
 }
 
 // AppendMasked appends text with "***" for the userinfo of each URL in it, and of an authority at its start. The user
-// name is hidden too, because it is often a token.
+// name is hidden too, because it is often a token. It also finds URLs that are escaped.
+func AppendMasked(b []byte, text string) []byte {
+	start := len(b)
+	b = appendMaskedPlain(b, text)
+	if !mayHaveEscapedUserinfo(text) {
+		return b
+	}
+	end := len(b)
+	b = appendMaskedEscaped(b, unsafe.String(&b[start], end-start)) // appending leaves that part unchanged
+	return append(b[:start], b[end:]...)
+}
+
+// appendMaskedPlain masks the URLs that are not escaped.
 //
 // A password may contain an unescaped delimiter, except in a request's path. In a query it ends with its parameter.
 // Otherwise a client could hide what it has requested.
-func AppendMasked(b []byte, text string) []byte {
+func appendMaskedPlain(b []byte, text string) []byte {
 	inPath, inQuery := strings.HasPrefix(text, "/"), false
 	if rest, ok := strings.CutPrefix(text, "//"); ok && beginsWithPassword(rest) { // otherwise a path, as in "//a@2x.png"
 		b, text = append(b, "//"...), rest

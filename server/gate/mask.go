@@ -3,7 +3,6 @@ package gate
 // mask.go keeps passwords and valid signed links out of the access log and the operator's views.
 
 import (
-	"cmp"
 	"strings"
 
 	"edgecdn/internal/authority"
@@ -34,21 +33,21 @@ func (x *Exchange) LoggedReferer() string {
 
 func (x *Exchange) mask(buffer *[]byte, url string) string {
 	b := (*buffer)[:0]
-	if strings.Contains(url, "@") {
+	if authority.MayHaveUserinfo(url) {
 		b = authority.AppendMasked(b, url)
 		*buffer, url = b, buffers.UnsafeString(b)
 	}
-	if !strings.Contains(url, "?") && strings.Count(url, "/") < 3 { // no room for a signature
+	mayHaveQuery := strings.ContainsAny(url, `?&%\`)
+	if !mayHaveQuery && strings.Count(url, "/") < 3 { // no room for a signature
 		return url
 	}
-	host, _ := splitURL(url, cmp.Or(x.Request.Host, x.Request.Authority)) // an early refusal has no Host
-	secrets := x.listener.secrets(host[strings.LastIndexByte(host, '@')+1:])
+	secrets := x.listener.secrets("") // what is masked is the same for all hosts
 	if start := len(b); secrets.MaskTokens {
 		b = signedurl.AppendMaskedTokens(b, url)
 		url = buffers.UnsafeString(b[start:])
 	}
-	if start := len(b); len(secrets.Parameters) > 0 && strings.Contains(url, "?") {
-		b = signedurl.AppendMasked(b, url, secrets.Parameters)
+	if start := len(b); len(secrets.MaskedParameters) > 0 && mayHaveQuery {
+		b = signedurl.AppendMasked(b, url, secrets.MaskedParameters)
 		url = buffers.UnsafeString(b[start:])
 	}
 	*buffer = b

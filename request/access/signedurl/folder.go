@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"edgecdn/internal/authority"
 	"edgecdn/internal/buffers"
 	"edgecdn/internal/target"
 )
@@ -112,15 +113,8 @@ func AppendMaskedTokens(b []byte, url string) []byte {
 
 // escapedSlashLength returns the length of the slash that s begins with, if it is escaped once or more often. Otherwise it returns 0.
 func escapedSlashLength(s string) int {
-	rest, found := strings.CutPrefix(s, "%")
-	if !found {
+	if s[0] != '%' && s[0] != '\\' {
 		return 0
 	}
-	for found {
-		rest, found = strings.CutPrefix(rest, "25")
-	}
-	if len(rest) < 2 || !strings.EqualFold(rest[:2], "2F") {
-		return 0
-	}
-	return len(s) - len(rest) + 2
+	return authority.PrefixLength(s, "/")
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"edgecdn/internal/authority"
 	"edgecdn/internal/buffers"
 	"edgecdn/internal/target"
 )
@@ -38,7 +39,7 @@ func AppendMasked(b []byte, url string, parameters []string) []byte {
 		if inQuery && value != "" && slices.ContainsFunc(parameters, func(p string) bool { return strings.EqualFold(p, key) || decodesTo(key, p) }) {
 			b = append(append(b, key...), "=***"...)
 		} else {
-			b = appendMaskedNestedURL(b, url[:end], parameters)
+			b = appendMaskedNestedURL(b, url[:end], parameters, inQuery)
 		}
 		if end == len(url) {
 			return b
@@ -48,20 +49,42 @@ func AppendMasked(b []byte, url string, parameters []string) []byte {
 }
 
 // appendMaskedNestedURL masks the signature of a link that is escaped inside a parameter, as in the
-// return address of a login page. The rest of that parameter is left out.
-func appendMaskedNestedURL(b []byte, text string, parameters []string) []byte {
-	hasPrefix := func(s, prefix string) bool { return len(s) > len(prefix) && strings.EqualFold(s[:len(prefix)], prefix) }
-	for i := range len(text) {
-		if text[i] != '%' || !hasPrefix(text[i:], "%26") && !hasPrefix(text[i:], "%3F") {
-			continue
-		}
-		for _, p := range parameters {
-			if end := i + 3 + len(p); hasPrefix(text[i+3:], p) && (text[end] == '=' || hasPrefix(text[end:], "%3D")) {
-				return append(append(b, text[:end]...), "%3D***"...)
+// return address of a login page. The rest of that parameter, or of that segment of a path, is left out.
+func appendMaskedNestedURL(b []byte, text string, parameters []string, inQuery bool) []byte {
+	if !strings.Contains(text, "%") && !strings.Contains(text, `\`) {
+		return append(b, text...)
+	}
+	followsSeparator := inQuery
+	for i := 0; i < len(text); {
+		if followsSeparator {
+			if name := nameLength(text[i:], parameters); name > 0 {
+				b = append(append(b, text[:i+name]...), "%3D***"...)
+				slash := strings.IndexByte(text[i:], '/')
+				if inQuery || slash < 0 {
+					return b
+				}
+				text, i = text[i+slash:], 0
 			}
 		}
+		c := authority.FirstChar(text[i:])
+		followsSeparator = c.Value == '?' || c.Value == '&' || c.Value == ';'
+		i += c.Length
 	}
 	return append(b, text...)
+}
+
+// nameLength returns the length of the name, in any spelling, if text begins with one of the parameters and a value.
+func nameLength(text string, parameters []string) int {
+	for _, p := range parameters {
+		name := authority.PrefixLength(text, p)
+		if name == 0 {
+			continue
+		}
+		if equals := authority.PrefixLength(text[name:], "="); equals > 0 && name+equals < len(text) {
+			return name
+		}
+	}
+	return 0
 }
 
 // parameterValue returns a parameter's value as sent, or "" if it is missing. ok is false if the
