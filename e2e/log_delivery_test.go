@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"compress/gzip"
-	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -20,30 +19,36 @@ import (
 	"testing"
 
 	"golang.org/x/sync/errgroup"
+
+	"edgecdn/origin/s3test"
 )
 
 // logCollector takes access logs as a collector does, and as the bucket at /logs.
 type logCollector struct {
 	*httptest.Server
-	hangs atomic.Bool
-	mu    sync.Mutex
-	files map[string]string // by the object's path or the idempotency key
-	last  *http.Request
+	hangsUntil atomic.Pointer[chan struct{}]
+	mu         sync.Mutex
+	files      map[string]string // by the object's path or the idempotency key
+	last       *http.Request
 }
 
 func startLogCollector(t *testing.T) *logCollector {
 	c := &logCollector{files: map[string]string{}}
-	c.Server = httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	c.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == "PUT" && (s3test.Account{Key: "AKIA", Secret: "secret", Region: "eu-west-1"}).Refuses(w, r) {
+			return
+		}
 		body, err := io.ReadAll(r.Body)
 		if err != nil { // a restart has cancelled it
 			return
 		}
-		if c.hangs.Load() {
-			<-r.Context().Done()
+		if resume := c.hangsUntil.Load(); resume != nil {
+			select {
+			case <-*resume:
+				w.WriteHeader(http.StatusServiceUnavailable)
+			case <-r.Context().Done():
+			}
 			return
-		}
-		if hash := r.Header.Get("X-Amz-Content-Sha256"); r.Method == "PUT" && hash != fmt.Sprintf("%x", sha256.Sum256(body)) {
-			t.Errorf("%s is signed with the hash %q, want that of its body", r.URL, hash)
 		}
 		lines := must(io.ReadAll(must(gzip.NewReader(bytes.NewReader(body)))))
 		c.mu.Lock()
@@ -147,7 +152,7 @@ func TestAccessLogsReachABucketAndACollector(t *testing.T) {
 func TestAccessLogsOutlastAKillAndAnOutage(t *testing.T) {
 	t.Parallel()
 	bucket, collector := startLogCollector(t), startLogCollector(t)
-	collector.hangs.Store(true)
+	collector.hangsUntil.Store(new(make(chan struct{})))
 	n := startWithLogDelivery(t, bucket, collector)
 	noError(t, requestNumbered(newClient(t, n, "h1"), 0, 100))
 	eventually(t, "the lines are flushed", func() bool {
@@ -165,7 +170,7 @@ func TestAccessLogsOutlastAKillAndAnOutage(t *testing.T) {
 	awaitMetric(t, n, 1, "edge_access_log_deliveries_total", `origin="archive"`)
 	bucket.wantEachOnce(t, 100)
 	noError(t, requestNumbered(newClient(t, n, "h1"), 100, 200))
-	collector.hangs.Store(false)
+	close(*collector.hangsUntil.Swap(nil))
 	n.restart(t)
 	for _, c := range []*logCollector{bucket, collector} {
 		eventually(t, "all lines are delivered", func() bool { return strings.Count(c.text(), "\n") >= 200 })

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 	"unicode/utf8"
+
+	"edgecdn/origin/s3test"
 )
 
 // fakeBucket is an S3 server that requires signed requests. Each object's content is its key.
@@ -20,6 +22,7 @@ type fakeBucket struct {
 
 func startFakeBucket(t *testing.T, keys ...string) *fakeBucket {
 	b := new(fakeBucket)
+	account := s3test.Account{Key: "AKIA", Secret: "secret", Region: "eu-west-1"}
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		fail := func(status int, code string) {
 			http.Error(w, "<Error><Code>"+code+"</Code>\n"+r.URL.Path+"</Error>", status)
@@ -31,6 +34,7 @@ func startFakeBucket(t *testing.T, keys ...string) *fakeBucket {
 		case !signed && key == "/live":
 		case !signed:
 			fail(403, "AccessDenied")
+		case account.Refuses(w, r):
 		case b.keyRevoked.Load():
 			fail(403, "InvalidAccessKeyId")
 		case !utf8.ValidString(key): // as MinIO does

@@ -3,6 +3,7 @@ package node
 // logsend.go connects the delivery of the access log to the origins, the problems and the metrics.
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"path/filepath"
@@ -17,6 +18,8 @@ import (
 const (
 	// logsLateAfter is how long a destination may lag before that is a problem.
 	logsLateAfter = 5 * time.Minute
+	// logDropShownFor is how long a dropped line is a problem.
+	logDropShownFor = 5 * time.Minute
 	// lastLogsWait limits the delivery by a node that stops. Its disk may not outlast it.
 	lastLogsWait = 3 * time.Second
 )
@@ -43,16 +46,22 @@ func (n *node) sendLastLogs() {
 	n.logSender.Flush(ctx)
 }
 
-func lateLogProblems(destinations []logsend.State, now time.Time) (all []view.Problem) {
+func logDeliveryProblems(destinations []logsend.State, now time.Time) (all []view.Problem) {
 	for _, d := range destinations {
-		if d.WaitingSince.IsZero() || now.Sub(d.WaitingSince) < logsLateAfter {
-			continue
+		switch {
+		case d.WaitingSince.IsZero():
+		case !d.RefusingSince.IsZero():
+			all = append(all, logsRefused.Problem(d.LastError, d.RefusingSince, d.Origin))
+		case now.Sub(d.WaitingSince) >= logsLateAfter:
+			detail := cmp.Or(d.LastError, "it is slower than the log")
+			all = append(all, logsLate.Problem(detail, d.WaitingSince, d.Origin))
 		}
-		detail := "it is slower than the log"
-		if d.LastError != "" {
-			detail = d.LastError
+		if !d.LastDropAt.IsZero() && now.Sub(d.LastDropAt) < logDropShownFor {
+			detail := "it takes other lines, but answers these with " + d.LastDropAnswer
+			p := logLinesDropped.Problem(detail, d.LastDropAt, d.Origin)
+			p.LastSeen = d.LastDropAt
+			all = append(all, p)
 		}
-		all = append(all, logsLate.Problem(detail, d.WaitingSince, d.Origin))
 	}
 	return all
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -13,15 +14,33 @@ import (
 	"edgecdn/server/logsend"
 )
 
-func TestLateLogsAreAProblem(t *testing.T) {
+func TestProblemsOfLogDeliveryShowTheAnswer(t *testing.T) {
 	now := time.Now()
-	got := lateLogProblems([]logsend.State{
+	ago := func(minutes time.Duration) time.Time { return now.Add(-minutes * time.Minute) }
+	down := logsend.Trouble{LastError: "status 503"}
+	refusing := logsend.Trouble{LastError: "status 400: no index", RefusingSince: now}
+	var got []string
+	for _, p := range logDeliveryProblems([]logsend.State{
 		{Origin: "idle"},
-		{Origin: "deploying", WaitingSince: now.Add(-4 * time.Minute), LastError: "status 503"},
-		{Origin: "down", WaitingSince: now.Add(-5 * time.Minute), LastError: "status 503"},
-	}, now)
-	if len(got) != 1 || got[0].What != "access logs for down are late" || got[0].Level != view.Warning {
-		t.Errorf("got %+v, want one warning about down", got)
+		{Origin: "deploying", WaitingSince: ago(4), Trouble: down},
+		{Origin: "down", WaitingSince: ago(5), Trouble: down},
+		{Origin: "wrong", WaitingSince: now, Trouble: refusing},
+		{Origin: "emptied", Trouble: refusing},
+		{Origin: "strict", Trouble: logsend.Trouble{LastDropAt: ago(4), LastDropAnswer: "status 400: bad line"}},
+		{Origin: "recovered", Trouble: logsend.Trouble{LastDropAt: ago(5), LastDropAnswer: "status 400: bad line"}},
+	}, now) {
+		if p.Level == view.Warning {
+			got = append(got, p.What+" | "+p.Detail)
+		}
+	}
+	want := []string{
+		"access logs for down are late | status 503",
+		"access logs for wrong are refused | status 400: no index",
+		"access logs for strict are dropped: it answers 400 or 413 | " +
+			"it takes other lines, but answers these with status 400: bad line",
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("got the warnings %q, want %q", got, want)
 	}
 }
 

@@ -91,6 +91,12 @@ var (
 	logsLate = addToTable(view.AreaNodes, "access-logs-late", view.Warning,
 		"access logs for NAME are late",
 		"Repair the destination, or the network to it.")
+	logsRefused = addToTable(view.AreaNodes, "access-logs-not-accepted", view.Warning,
+		"access logs for NAME are refused",
+		"Correct the setting that the answer names. The logs wait meanwhile.")
+	logLinesDropped = addToTable(view.AreaNodes, "access-log-refused", view.Warning,
+		"access logs for NAME are dropped: it answers 400 or 413",
+		"Let the collector accept the lines that its answer describes.")
 	bandwidthTooLow = addToTable(view.AreaNodes, "bandwidth-setting-too-low", view.Warning,
 		"server.limits.bandwidth is too low",
 		"Set the key to the uplink's real rate.")

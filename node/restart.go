@@ -160,10 +160,10 @@ func (n *node) applyUnlessReplaced(next *config.Config) error {
 // cluster. Steps that may be slow come first, while clients are still accepted.
 func (n *node) handOver(drainExtension context.Context, next handover.Identity) (state handover.State) {
 	defer n.dataDir.handOver()
+	n.tasks.logs.stop() // it lets a delivery finish
 	n.admin.HandOver()
 	n.tasks.admin.stop()
 	n.tasks.stateWriters.stop()
-	n.tasks.logs.stop()
 	if n.dnsOnly {
 		return state
 	}

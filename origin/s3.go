@@ -172,16 +172,19 @@ func s3Escape(path string) string {
 }
 
 // sign returns the headers that authenticate a request with no query. bodyHash is the body's SHA-256, in hexadecimal.
-func (s *S3) sign(secret, method, host, path, bodyHash string, now time.Time) []Field {
+// The result includes content, the sorted Content-* headers: buckets refuse those unless they are signed.
+func (s *S3) sign(secret, method, host, path, bodyHash string, now time.Time, content ...Field) []Field {
 	stamp := now.UTC().Format("20060102T150405Z")
 	fields := []Field{{"x-amz-content-sha256", bodyHash}, {"x-amz-date", stamp}} // sorted
 	if s.RequesterPays {
 		fields = append(fields, Field{"x-amz-request-payer", "requester"})
 	}
-	names, lines := "host", "host:"+host+"\n"
-	for _, f := range fields {
+	var names, lines string
+	for _, f := range slices.Concat(content, []Field{{"host", host}}, fields) {
 		names, lines = names+";"+f.Name, lines+f.Name+":"+f.Value+"\n"
 	}
+	names = names[1:]
+	fields = append(fields, content...)
 	canonical := sha256.Sum256([]byte(strings.Join([]string{method, path, "", lines, names, bodyHash}, "\n")))
 	scope := stamp[:8] + "/" + s.Region + "/s3/aws4_request"
 	key := []byte("AWS4" + secret)

@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"edgecdn/origin/s3test"
 )
 
 // The expected values were computed by botocore 1.29.27.
@@ -32,10 +34,14 @@ func TestS3Signature(t *testing.T) {
 	}
 }
 
-// openBucket opens a bucket whose handler gets the number of each request, from 1.
+// openBucket opens a bucket whose handler gets the number of each request that Amazon would accept, from 1.
 func openBucket(t *testing.T, retries Retries, handle func(w http.ResponseWriter, n int64)) (*fixture, *atomic.Int64) {
 	requests, secret := new(atomic.Int64), filepath.Join(t.TempDir(), "secret")
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { handle(w, requests.Add(1)) }))
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !(s3test.Account{Key: "AKIA", Secret: "secret", Region: "eu-west-1"}).Refuses(w, r) {
+			handle(w, requests.Add(1))
+		}
+	}))
 	t.Cleanup(server.Close)
 	if err := os.WriteFile(secret, []byte("secret"), 0o600); err != nil {
 		t.Fatal(err)

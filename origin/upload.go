@@ -9,6 +9,7 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"fmt"
+	"html"
 	"io"
 	"net/http"
 	"strings"
@@ -18,21 +19,21 @@ import (
 	"edgecdn/request/route"
 )
 
-// Post sends a body to a server, with the origin's own Host header. It returns the status of the response.
-func (t *Transport) Post(ctx context.Context, origin, target string, fields []Field, body []byte) (int, error) {
+// shownAnswerMax is how many characters of a bucket's message the operator sees.
+const shownAnswerMax = 300
+
+// Post sends a body to a server, with the origin's own Host header. The caller must close the response's body.
+func (t *Transport) Post(ctx context.Context, origin, target string, fields []Field, body []byte) (*http.Response, error) {
 	up := t.find(origin)
 	if up == nil || up.readOnly() {
-		return 0, errorf(KindNotFound, "no server is named %q", origin)
+		return nil, errorf(KindNotFound, "no server is named %q", origin)
 	}
-	resp, _, err := up.retry(newUpload(ctx, http.MethodPost, origin, target, fields, body))
+	resp, header, err := up.retry(newUpload(ctx, http.MethodPost, origin, target, fields, body))
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
-	defer resp.Body.Close()
-	if resp.ContentLength >= 0 && resp.ContentLength <= discardBodyBytesMax { // another body may never end
-		_, _ = io.Copy(io.Discard, resp.Body) // a failure only costs the connection
-	}
-	return resp.StatusCode, nil
+	resp.Header = fieldsToHeader(header)
+	return resp, nil
 }
 
 // PutObject stores an object in a bucket, below the path of the origin's URL.
@@ -45,23 +46,47 @@ func (t *Transport) PutObject(ctx context.Context, origin, name, contentType str
 	host := up.cfg.fixedHost(up.baseURL)
 	bodyHash := fmt.Sprintf("%x", sha256.Sum256(body))
 	checksum := md5.Sum(body) // buckets with Object Lock require it
-	fields := append(up.cfg.S3.sign(up.pem.s3Secret, http.MethodPut, host, up.bucketPrefix()+path, bodyHash, time.Now()),
-		Field{"content-md5", base64.StdEncoding.EncodeToString(checksum[:])},
-		Field{"content-type", contentType},
-		Field{"user-agent", "edge"})
-	resp, _, err := up.retry(newUpload(ctx, http.MethodPut, origin, path, fields, body))
+	fields := up.cfg.S3.sign(up.pem.s3Secret, http.MethodPut, host, up.bucketPrefix()+path, bodyHash, time.Now(),
+		Field{"content-md5", base64.StdEncoding.EncodeToString(checksum[:])}, Field{"content-type", contentType})
+	fields = append(fields, Field{"user-agent", "edge"})
+	resp, header, err := up.retry(newUpload(ctx, http.MethodPut, origin, path, fields, body))
 	if err != nil {
 		return err
 	}
-	code := errorCode(resp)
+	answer := errorBody(resp)
 	if resp.StatusCode/100 == 2 {
 		return nil
 	}
-	answer := strings.TrimSpace(fmt.Sprint(resp.StatusCode, " ", code))
+	return &uploadError{status: resp.StatusCode, header: header, body: answer}
+}
+
+// uploadError is a bucket's refusal of an object.
+type uploadError struct {
+	status int
+	header []Field
+	body   []byte
+}
+
+// Status returns the status of the response.
+func (e *uploadError) Status() int { return e.status }
+
+// Error quotes only the message of an S3 error, because the rest may repeat the signed request.
+func (e *uploadError) Error() string {
+	code := codeIn(e.body)
+	text := strings.TrimSpace(fmt.Sprint("the bucket responded ", e.status, " ", code))
 	if cause, known := rejectionCauses[code]; known {
-		answer += ": check " + cause
+		text += ": check " + cause + regionHint(cause, e.header)
 	}
-	return fmt.Errorf("the bucket responded %s", answer)
+	said := ""
+	if found := s3ErrorMessage.FindSubmatch(e.body); found != nil {
+		said = html.UnescapeString(string(found[1]))
+	} else if code == "" {
+		said = string(e.body)
+	}
+	if said == "" {
+		return text
+	}
+	return fmt.Sprintf("%s: %.*q", text, shownAnswerMax, strings.Join(strings.Fields(said), " "))
 }
 
 func newUpload(ctx context.Context, method, origin, target string, fields []Field, body []byte) message {

@@ -3,18 +3,12 @@ package logsend
 // deliver.go sends segments to one destination.
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"net/http"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"edgecdn/request/message"
 )
 
 const (
@@ -25,20 +19,32 @@ const (
 	backoffMax           = 30 * time.Second
 )
 
-// errRefused means that a collector will never accept a segment.
-var errRefused = errors.New("the lines are dropped")
+// work has the two contexts of a sender. No request begins after ctx has ended, and none outlasts requests.
+type work struct{ ctx, requests context.Context }
 
 type destination struct {
 	Destination
 	stats     Stats
+	collector collector
 	wake      chan struct{}
-	lastError string // guarded by Sender.mu
+
+	// Sender.mu guards these.
+	trouble     Trouble
+	pausedUntil time.Time // from Retry-After
 }
 
-func (s *Sender) serve(ctx context.Context, d *destination) {
+// delivery is the state of a segment that a destination still needs.
+type delivery struct {
+	failures int
+	rest     []span // the lines that a collector lacks; nil for all
+	triedAt  uint64 // on the collector's clock: when the latest attempt ended, or the first began
+}
+
+func (s *Sender) serve(w work, d *destination) {
+	ctx := w.ctx
 	backoff := backoffMin
 	for ctx.Err() == nil {
-		progressed, ok := s.deliverAll(ctx, d)
+		progressed, ok := s.deliverAll(w, d)
 		if progressed {
 			backoff = backoffMin
 		}
@@ -51,31 +57,38 @@ func (s *Sender) serve(ctx context.Context, d *destination) {
 		}
 		select {
 		case <-ctx.Done():
-		case <-time.After(backoff):
+		case <-time.After(max(backoff, s.pause(d))):
 		}
 		backoff = min(2*backoff, backoffMax)
 	}
 }
 
+// pause returns how much longer a destination has asked to be left alone.
+func (s *Sender) pause(d *destination) time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return time.Until(d.pausedUntil)
+}
+
 // deliverAll sends segments until none is left, which makes ok true, or until a whole round has failed.
 // The first round has one segment, so that a destination that is down gets little.
-func (s *Sender) deliverAll(ctx context.Context, d *destination) (progressed, ok bool) {
-	for count := 1; ctx.Err() == nil; count = concurrentDeliveries {
+func (s *Sender) deliverAll(w work, d *destination) (progressed, ok bool) {
+	for count := 1; w.ctx.Err() == nil && s.pause(d) <= 0; count = concurrentDeliveries {
 		segments := s.nextSegments(d, count)
 		if len(segments) == 0 {
 			return progressed, true
 		}
 		var round sync.WaitGroup
-		var settled atomic.Bool
+		var advanced atomic.Bool
 		for _, g := range segments {
 			round.Go(func() {
-				if s.deliver(ctx, d, g) {
-					settled.Store(true)
+				if s.deliver(w, d, g) {
+					advanced.Store(true)
 				}
 			})
 		}
 		round.Wait()
-		if !settled.Load() {
+		if !advanced.Load() {
 			break
 		}
 		progressed = true
@@ -89,12 +102,12 @@ func (s *Sender) nextSegments(d *destination, count int) []*segment {
 	defer s.mu.Unlock()
 	var next []*segment
 	for _, g := range s.segments {
-		failures, needed := g.failures[d.Origin]
+		state, needed := g.deliveries[d.Origin]
 		if !needed {
 			continue
 		}
 		at := len(next)
-		for at > 0 && next[at-1].failures[d.Origin] > failures {
+		for at > 0 && next[at-1].deliveries[d.Origin].failures > state.failures {
 			at--
 		}
 		next = slices.Insert(next, at, g)
@@ -103,81 +116,99 @@ func (s *Sender) nextSegments(d *destination, count int) []*segment {
 	return next
 }
 
-// deliver sends a segment once, and reports whether that has settled it.
-func (s *Sender) deliver(ctx context.Context, d *destination, g *segment) bool {
-	body, err := s.read(g)
-	if err == nil && body == nil {
-		s.settle(g, d)
-		return true
-	}
-	if err == nil {
-		err = s.send(ctx, d, g.objectName(), body)
-	}
-	if err != nil && ctx.Err() != nil {
-		return false
-	}
-	s.recordResult(d, g, err)
+// deliver offers a segment once, and reports whether fewer of its lines are left.
+func (s *Sender) deliver(w work, d *destination, g *segment) bool {
+	c, err := s.read(g)
+	r := result{err: err}
 	switch {
-	case err == nil:
-		s.settle(g, d)
-		d.stats.Delivered.Add(1)
-	case errors.Is(err, errRefused):
-		if s.settle(g, d) {
-			d.stats.Refused.Add(countLines(body))
-		}
+	case err != nil || c.gzip == nil:
+	case s.origins.IsBucket(d.Origin): // a bucket's 400 is about the key or the region, and never about the lines
+		ctx, cancel := context.WithTimeout(w.requests, deliveryTimeout)
+		defer cancel()
+		r.err = s.origins.PutObject(ctx, d.Origin, g.objectName(), "application/gzip", c.gzip)
+		r.hasTaken = r.err == nil
 	default:
-		d.stats.Failures.Add(1)
-		return false
+		a := attempt{work: w, to: d, origins: s.origins, name: g.objectName(), content: c, earlier: s.begin(d, g)}
+		a.run()
+		r, c = a.result, a.content
+	}
+	if r.dropped > 0 {
+		d.stats.Refused.Add(r.dropped)
+		s.log.Warn("lines of the access log are dropped", "origin", d.Origin, "lines", r.dropped, "err", r.dropAnswer)
+	}
+	wasStopped := w.ctx.Err() != nil && errors.Is(r.err, w.ctx.Err())
+	if !wasStopped {
+		s.recordTrouble(d, r)
+	}
+	if r.err != nil {
+		return s.keep(d, g, r)
+	}
+	s.settle(g, d)
+	if c.gzip != nil {
+		d.stats.Delivered.Add(1)
+	}
+	if c.isDamaged {
+		d.stats.Damaged.Add(1)
 	}
 	return true
 }
 
-// recordResult keeps the error of a delivery, and logs the first of consecutive ones.
-func (s *Sender) recordResult(d *destination, g *segment, err error) {
+// begin returns the state with which an attempt starts.
+func (s *Sender) begin(d *destination, g *segment) delivery {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err == nil {
-		d.lastError = ""
+	state := g.deliveries[d.Origin]
+	if state.triedAt == 0 {
+		state.triedAt = d.collector.now()
+	}
+	return state
+}
+
+// keep records the lines that an attempt has left, and reports whether they are fewer than before.
+func (s *Sender) keep(d *destination, g *segment, r result) (advanced bool) {
+	s.mu.Lock()
+	state, needed := g.deliveries[d.Origin]
+	if needed {
+		state.failures++
+		state.triedAt = d.collector.now()
+		if r.rest != nil {
+			state.rest = r.rest
+		}
+		g.deliveries[d.Origin] = state
+	}
+	s.mu.Unlock()
+	advanced = r.hasTaken || r.dropped > 0
+	if needed && advanced {
+		s.saveRest(g, d, r.rest)
+	}
+	return advanced
+}
+
+// recordTrouble keeps the answers of an attempt for the operator, and logs the first of consecutive errors.
+func (s *Sender) recordTrouble(d *destination, r result) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	t := &d.trouble
+	if r.dropped > 0 {
+		t.LastDropAt = time.Now()
+		t.LastDropAnswer = r.dropAnswer.Error()
+	}
+	switch {
+	case r.hasTaken || !isRefusal(r.err):
+		t.RefusingSince = time.Time{}
+	case t.RefusingSince.IsZero() && !slices.ContainsFunc(r.rest, span.isSuspect):
+		t.RefusingSince = time.Now()
+	}
+	if r.err == nil {
+		t.LastError = ""
 		return
 	}
-	if d.lastError == "" {
-		s.log.Error("cannot deliver the access log", "origin", d.Origin, "err", err)
+	d.stats.Failures.Add(1)
+	if t.LastError == "" {
+		s.log.Error("cannot deliver the access log", "origin", d.Origin, "err", r.err)
 	}
-	d.lastError = err.Error()
-	if _, needed := g.failures[d.Origin]; needed {
-		g.failures[d.Origin]++
+	t.LastError = r.err.Error()
+	if a, ok := errors.AsType[*answer](r.err); ok && a.retryAfter > 0 {
+		d.pausedUntil = time.Now().Add(a.retryAfter)
 	}
-}
-
-func (s *Sender) send(ctx context.Context, d *destination, name string, body []byte) error {
-	ctx, cancel := context.WithTimeout(ctx, deliveryTimeout)
-	defer cancel()
-	if s.origins.IsBucket(d.Origin) { // a bucket's 400 is about the key or the region, and never about the lines
-		return s.origins.PutObject(ctx, d.Origin, name, "application/gzip", body)
-	}
-	status, err := s.origins.Post(ctx, d.Origin, cmp.Or(d.Path, "/"), d.fields(name), body)
-	switch {
-	case err != nil:
-		return err
-	case status == http.StatusBadRequest, status == http.StatusRequestEntityTooLarge:
-		return fmt.Errorf("status %d: %w", status, errRefused)
-	case status/100 != 2:
-		return fmt.Errorf("status %d", status)
-	}
-	return nil
-}
-
-// fields returns the headers of a POST.
-func (d *destination) fields(name string) []message.Field {
-	values := map[string]string{
-		"content-type": "application/x-ndjson", "content-encoding": "gzip", "idempotency-key": name, "user-agent": "edge",
-	}
-	for header, value := range d.Headers {
-		values[strings.ToLower(header)] = strings.TrimSpace(value)
-	}
-	var fields []message.Field
-	for header, value := range values {
-		fields = append(fields, message.Field{Name: header, Value: value})
-	}
-	return fields
 }

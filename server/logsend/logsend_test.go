@@ -9,6 +9,7 @@ import (
 	"io"
 	"log/slog"
 	"maps"
+	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -30,6 +31,12 @@ type receivers struct {
 	answer   func(origin, lines string) int
 	files    map[string]map[string]string // by origin and name
 	accepted map[string]int               // including repetitions
+	requests int                          // to the collector
+
+	// The collector's responses have this delay, header and body.
+	delay  time.Duration
+	header http.Header
+	text   string
 }
 
 func (r *receivers) IsBucket(origin string) bool { return origin == "bucket" }
@@ -42,9 +49,18 @@ func (r *receivers) PutObject(ctx context.Context, origin, name, _ string, body 
 	return err
 }
 
-func (r *receivers) Post(ctx context.Context, origin, _ string, fields []message.Field, body []byte) (int, error) {
+func (r *receivers) Post(ctx context.Context, origin, _ string, fields []message.Field, body []byte) (*http.Response, error) {
 	name, _ := message.Get(fields, "idempotency-key")
-	return r.receive(ctx, origin, name, body)
+	status, err := r.receive(ctx, origin, name, body)
+	if err != nil {
+		return nil, err
+	}
+	select {
+	case <-time.After(r.delay):
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	return &http.Response{StatusCode: status, Header: r.header, Body: io.NopCloser(strings.NewReader(r.text))}, nil
 }
 
 func (r *receivers) receive(ctx context.Context, origin, name string, body []byte) (int, error) {
@@ -64,6 +80,9 @@ func (r *receivers) record(origin, name, lines string) (status int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	status = 200
+	if origin == "collector" {
+		r.requests++
+	}
 	if r.answer != nil {
 		status = r.answer(origin, lines)
 	}
@@ -209,7 +228,7 @@ func TestSegmentsEndBySizeOrAge(t *testing.T) {
 }
 
 func TestOutageOfOneDestinationDelaysOnlyThatOne(t *testing.T) {
-	for _, status := range []int{503, 401, 404, 429, 302, 0} {
+	for _, status := range []int{503, 400, 401, 404, 413, 429, 302, 0} {
 		inBubble(t, func(t *testing.T, f *fixture) {
 			f.fail("collector", status)
 			s := f.process()
@@ -301,26 +320,6 @@ func TestCrashLeavesWholeLines(t *testing.T) {
 			}
 		}
 	})
-}
-
-func TestOnlyACollectorRefusesLinesForGood(t *testing.T) {
-	for _, status := range []int{400, 413} {
-		inBubble(t, func(t *testing.T, f *fixture) {
-			f.respond(func(string, string) int { return status })
-			s := f.process()
-			f.run(s)
-			f.write(s, numbered(0, 7))
-			time.Sleep(2 * time.Minute)
-			f.respond(nil)
-			time.Sleep(time.Minute)
-			f.want("bucket", numbered(0, 7))
-			f.want("collector", "")
-			f.wantEmptySpool()
-			if got := s.States()[1].Stats.Refused.Load(); got != 7 {
-				t.Errorf("status %d: %d lines count as refused, want 7", status, got)
-			}
-		})
-	}
 }
 
 func TestFailingSegmentHoldsUpNoOther(t *testing.T) {

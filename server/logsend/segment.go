@@ -5,11 +5,13 @@ package logsend
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"io"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/klauspost/compress/gzip"
@@ -27,8 +29,8 @@ type segment struct {
 	bytes    int64
 	modified time.Time
 	found    time.Time
-	// failures has an entry for each origin that still needs the segment. Sender.mu guards it.
-	failures map[string]int
+	// deliveries has an entry for each origin that still needs the segment. Sender.mu guards it.
+	deliveries map[string]delivery
 }
 
 // objectName returns DATE/NODE-START-NUMBER.ndjson.gz.
@@ -48,48 +50,82 @@ func statFinished(path string) (info os.FileInfo, ok bool) {
 	return info, err == nil
 }
 
-// read returns a segment as one complete gzip stream, or nil if it has no lines. The result is the same each time.
-func (s *Sender) read(g *segment) ([]byte, error) {
-	content, err := os.ReadFile(filepath.Join(s.writer.dir, g.name))
-	if err != nil {
-		return nil, err
-	}
-	if strings.Contains(g.name, s.writer.process) && !s.writer.failed.Load() {
-		return content, nil
-	}
-	lines, intact := decompress(content)
-	if intact {
-		return content, nil
-	}
-	if len(lines) == 0 {
-		return nil, nil
-	}
-	var repaired bytes.Buffer
-	compressor := gzip.NewWriter(&repaired)
-	_, _ = compressor.Write(lines) // it writes to memory
-	_ = compressor.Close()
-	return repaired.Bytes(), nil
+// content is a segment as one complete gzip stream.
+type content struct {
+	gzip      []byte // nil if the segment has no lines
+	isDamaged bool   // the file had more
 }
 
-// decompress returns the lines of a segment. Of a damaged one, it returns those that are whole.
-func decompress(content []byte) (lines []byte, intact bool) {
-	reader, err := gzip.NewReader(bytes.NewReader(content))
+// read returns the same content each time.
+func (s *Sender) read(g *segment) (content, error) {
+	file, err := os.ReadFile(filepath.Join(s.writer.dir, g.name))
 	if err != nil {
-		return nil, false
+		return content{}, err
+	}
+	if strings.Contains(g.name, s.writer.process) && !s.writer.failed.Load() {
+		return content{gzip: file}, nil
+	}
+	lines, state := decompress(file)
+	if state == intact {
+		return content{gzip: file}, nil
+	}
+	repaired := content{isDamaged: state == damaged}
+	if len(lines) > 0 {
+		repaired.gzip = compress(lines)
+	}
+	return repaired, nil
+}
+
+// compressors saves the large tables of a compressor, of which a divided segment needs many.
+var compressors = sync.Pool{New: func() any { return gzip.NewWriter(nil) }}
+
+func compress(lines []byte) []byte {
+	var compressed bytes.Buffer
+	compressor := compressors.Get().(*gzip.Writer)
+	defer compressors.Put(compressor)
+	compressor.Reset(&compressed)
+	_, _ = compressor.Write(lines) // it writes to memory
+	_ = compressor.Close()
+	return compressed.Bytes()
+}
+
+// condition says how much of a file can be read.
+type condition int
+
+const (
+	intact     condition = iota
+	unfinished           // it lacks only its end, as after a kill
+	damaged
+)
+
+// flushMarker ends each write to a segment.
+const flushMarker = "\x00\x00\xff\xff"
+
+// decompress returns the lines of a segment. Of a damaged one, it returns those that are whole.
+func decompress(file []byte) (lines []byte, _ condition) {
+	reader, err := gzip.NewReader(bytes.NewReader(file))
+	if err != nil {
+		return nil, damaged
 	}
 	text, err := io.ReadAll(io.LimitReader(reader, segmentBytesMax+1))
 	if err == nil && len(text) <= segmentBytesMax {
-		return text, true
+		return text, intact
 	}
 	for line := range bytes.Lines(linesWithin(text, segmentBytesMax)) {
 		if json.Valid(line) {
 			lines = append(lines, line...)
 		}
 	}
-	return lines, false
+	if errors.Is(err, io.ErrUnexpectedEOF) && len(lines) == len(text) && bytes.HasSuffix(file, []byte(flushMarker)) {
+		return lines, unfinished
+	}
+	return lines, damaged
 }
 
-func countLines(content []byte) uint64 {
-	lines, _ := decompress(content)
-	return uint64(bytes.Count(lines, []byte{'\n'}))
+// countLines returns how many of the lines are in rest.
+func countLines(lines []byte, rest []span) (count uint64) {
+	for _, s := range validRest(rest, lines) {
+		count += uint64(bytes.Count(lines[s.From:s.To], []byte{'\n'}))
+	}
+	return count
 }

@@ -77,13 +77,17 @@ func (s *Sender) discover(name string, deliveredTo []string) *segment {
 		return nil
 	}
 	g := &segment{name: name, bytes: info.Size(), modified: info.ModTime(), found: time.Now()}
-	g.failures = map[string]int{}
+	g.deliveries = map[string]delivery{}
 	for _, d := range s.destinations {
-		if !slices.Contains(deliveredTo, d.Origin) {
-			g.failures[d.Origin] = 0
+		switch {
+		case slices.Contains(deliveredTo, d.Origin):
+		case slices.Contains(deliveredTo, d.Origin+restSuffix):
+			g.deliveries[d.Origin] = delivery{rest: s.loadRest(g, d)}
+		default:
+			g.deliveries[d.Origin] = delivery{}
 		}
 	}
-	if len(g.failures) == 0 || g.bytes == 0 {
+	if len(g.deliveries) == 0 || g.bytes == 0 {
 		s.remove(name)
 		return nil
 	}
@@ -105,11 +109,11 @@ func (s *Sender) enforceLimit(segments []*segment) {
 		if used <= min(limit, s.bytesMax) && charged <= s.bytesMax {
 			break
 		}
-		content, _ := os.ReadFile(filepath.Join(s.writer.dir, g.name)) // only to count its lines
-		lines := countLines(content)
+		file, _ := os.ReadFile(filepath.Join(s.writer.dir, g.name)) // only to count its lines
+		lines, _ := decompress(file)
 		for _, d := range s.destinations {
-			if s.settle(g, d) {
-				d.stats.Overflowed.Add(lines)
+			if state, wasNeeded := s.settle(g, d); wasNeeded {
+				d.stats.Overflowed.Add(countLines(lines, state.rest))
 			}
 		}
 		used -= g.bytes
@@ -118,11 +122,11 @@ func (s *Sender) enforceLimit(segments []*segment) {
 }
 
 // settle records that a destination no longer needs a segment, and reports whether it did until now.
-func (s *Sender) settle(g *segment, d *destination) (wasNeeded bool) {
+func (s *Sender) settle(g *segment, d *destination) (state delivery, wasNeeded bool) {
 	s.mu.Lock()
-	_, wasNeeded = g.failures[d.Origin]
-	delete(g.failures, d.Origin)
-	last := len(g.failures) == 0
+	state, wasNeeded = g.deliveries[d.Origin]
+	delete(g.deliveries, d.Origin)
+	last := len(g.deliveries) == 0
 	s.mu.Unlock()
 	if last {
 		s.remove(g.name)
@@ -130,7 +134,7 @@ func (s *Sender) settle(g *segment, d *destination) (wasNeeded bool) {
 		// Without its receipt, the next process repeats the delivery.
 		_ = os.WriteFile(filepath.Join(s.writer.dir, g.name+"@"+d.Origin), nil, 0o600)
 	}
-	return wasNeeded
+	return state, wasNeeded
 }
 
 // remove deletes a file of the spool. After a failure, the next process finds it again.
