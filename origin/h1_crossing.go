@@ -7,7 +7,6 @@ package origin
 // Node.js does after socket.end(). Its kernel then acknowledges the request, and otherwise answers with a reset.
 
 import (
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -21,12 +20,6 @@ const (
 	crossingPoll = 5 * time.Millisecond
 )
 
-// discardsAfterClose reports whether a response comes from a server that reads on after every close, and is known to
-// discard what it reads.
-func discardsAfterClose(fields []Field) bool {
-	return strings.HasPrefix(firstValue(fields, "server"), "Apache")
-}
-
 // hasCrossedClose reports whether the origin processes nothing but the first sentBefore bytes. Call it after a read
 // has returned io.EOF. It usually waits for a round trip.
 func (c *h1Conn) hasCrossedClose(sentBefore uint64) bool {
@@ -39,8 +32,6 @@ func (c *h1Conn) hasCrossedClose(sentBefore uint64) bool {
 		case info.State == unix.BPF_TCP_CLOSE:
 			// A reset without FIN may follow a crash. It reads as io.EOF too, if an upload has taken the error.
 			return info.Bytes_received == c.bytesReceived()+1 // FIN counts as one
-		case c.discardsAfterClose:
-			return true
 		case c.isAborted():
 			return false
 		case time.Now().After(deadline):

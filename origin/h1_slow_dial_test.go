@@ -16,8 +16,10 @@ func threadPool(t *testing.T) *h1Pool {
 	cfg := Config{}.WithDefaults()
 	stats := new(Stats)
 	dialed := false
-	dial := func(ctx context.Context, _ *h1ConnRequest) (*h1Conn, error) {
+	dial := func(ctx context.Context, u *h1ConnRequest) (*h1Conn, error) {
 		if dialed {
+			ctx, stop := context.WithDeadline(ctx, u.deadline)
+			defer stop()
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}

@@ -54,7 +54,7 @@ func TestHTTP2DeadlinesShareOneTimer(t *testing.T) {
 			up := &upstream{cfg: Config{DialTimeout: 5 * s}, stats: new(Stats)}
 			m := new(message)
 			m.Request = httptest.NewRequest("GET", "/", nil)
-			x := newH2Stream(&h2Client{upstream: up}, m)
+			x := newH2Stream(&h2Client{upstream: up, dialer: new(dialer)}, m)
 			defer x.end()
 			x.enterPhase(phaseBody, 0)
 			for _, step := range test.steps {

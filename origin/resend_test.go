@@ -147,12 +147,13 @@ func TestPostThatNeverArrivesIsResent(t *testing.T) {
 	want(t, "times processed", o.posts.Load(), 1)
 }
 
-func TestOnlyApachesCloseNeedsNoFurtherProof(t *testing.T) {
-	for server, suffices := range map[string]bool{"Apache/2.4.62 (Debian)": true, "nginx": false, "": false} {
+// Gateways pass the Server header on, so it does not say who holds the connection.
+func TestHalfCloseProvesNothingWhateverTheServerIsCalled(t *testing.T) {
+	for _, server := range []string{"Apache/2.4.62 (Debian)", "nginx", ""} {
 		o := startClosingOrigin(t, false, server)
 		o.check(o.firstSocket().CloseWrite())
 		o.ours.abort() // forbids waiting
-		want(t, "crossed the close of "+server, o.ours.hasCrossedClose(o.ours.bytesSent()), suffices)
+		want(t, "crossed the close of "+server, o.ours.hasCrossedClose(o.ours.bytesSent()), false)
 	}
 }
 

@@ -45,6 +45,8 @@ pg_ctlcluster postgresql layer 4 tests with PostgreSQL
 dnsperf dnsperf layer 4 tests with DNS
 iperf3 iperf3 layer 4 tests with iperf3
 gtlsserver ngtcp2-server layer 4 tests with QUIC
+java default-jre-headless the test with Tomcat as the origin
+/usr/share/tomcat10/bin/catalina.sh tomcat10-common the test with Tomcat as the origin
 qemu-aarch64 qemu-user the test of the arm64 binary
 dnf dnf the test of an RPM repository
 createrepo_c createrepo-c the test of an RPM repository
