@@ -115,7 +115,7 @@ func (p *purgeBody) decodeTargets(field string, kind purge.Kind, raw json.RawMes
 		p.addError(field, "must be a list of strings")
 		return
 	case len(list) == 0:
-		p.addError(field, "is empty: add at least one entry, or omit the field")
+		p.addError(field, "nothing is listed: name at least one target")
 		return
 	}
 	p.Kind = kind
@@ -128,6 +128,7 @@ func (p *purgeBody) decodeTargets(field string, kind purge.Kind, raw json.RawMes
 			p.addError(path, "is not a string")
 			continue
 		}
+		text = kind.Complete(text)
 		switch kind {
 		case purge.URL:
 			text = p.withoutToken(text)
@@ -159,7 +160,7 @@ func (p *purgeBody) decodeGroups(raw json.RawMessage) {
 			text, ok := decodeString(raw)
 			problem := "is not a string"
 			if ok {
-				host, problem = purge.ParseHost(text)
+				host, problem = purge.ParseHost(purge.Host.Complete(text))
 			}
 			if problem != "" {
 				p.addError(path, problem)

@@ -5,7 +5,6 @@ package admin
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -16,11 +15,11 @@ import (
 
 	"edgecdn/admin/history"
 	"edgecdn/admin/view"
+	"edgecdn/internal/typed"
 	"edgecdn/request/measure"
 )
 
 const (
-	orderBytesMax   = 4 << 10
 	confirmTimeout  = 2 * time.Second // how long a change waits for the other nodes
 	confirmInterval = 50 * time.Millisecond
 	measuresDiffer  = "not yet applied"
@@ -38,6 +37,8 @@ type MeasureList struct {
 	Measures []measure.Measure `json:"measures"`
 	// Missing has the reason for each node that is not known to apply them.
 	Missing map[string]string `json:"missing"`
+	// Stopped names the nodes that have left. They get the measures when they return.
+	Stopped []string `json:"stopped,omitempty"`
 }
 
 // WebhookTest is the response to POST /v1/notify/test.
@@ -56,6 +57,7 @@ func (s *Server) measureList(r *http.Request, patience time.Duration) *MeasureLi
 			break
 		}
 	}
+	list.Stopped = s.sources.View().StoppedNodes()
 	list.Measures = slices.DeleteFunc(set.Active(), func(m measure.Measure) bool { return !credentialOf(r).coversHost(m.Host) })
 	return list
 }
@@ -70,17 +72,26 @@ func (s *Server) orderMeasure(w http.ResponseWriter, r *http.Request) {
 	if s.viewOrError(w) == nil {
 		return
 	}
-	var order measure.Order
-	decoder := json.NewDecoder(http.MaxBytesReader(w, r.Body, orderBytesMax))
-	decoder.DisallowUnknownFields()
-	decodeErr := decoder.Decode(&order)
+	var order struct {
+		measure.Order
+		DryRun bool `json:"dry_run"`
+	}
+	decodeErr := decodeForm(w, r, &order, `{"kind":"block","client":"192.0.2.1","for":"1h"}`)
 	m, err := order.Parse()
 	c, action, status := credentialOf(r), m.String()+" for "+order.For, http.StatusBadRequest
 	if order.End {
 		action = "end " + m.String()
 	}
-	if decodeErr != nil {
-		action, err = "order a measure", fmt.Errorf(`the body must be JSON such as {"kind":"block","client":"192.0.2.1","for":"1h"}: %w`, decodeErr)
+	err = cmp.Or(decodeErr, err)
+	if err == nil {
+		m.By = c.name
+		status, err = s.checkMeasure(c, m)
+	} else {
+		action = "order a measure"
+	}
+	if err == nil && order.DryRun {
+		writeJSON(w, status, MeasureList{Measures: []measure.Measure{m}, Missing: map[string]string{}})
+		return
 	}
 	if err == nil {
 		status, err = s.putMeasure(c, m)
@@ -89,27 +100,26 @@ func (s *Server) orderMeasure(w http.ResponseWriter, r *http.Request) {
 		if s.audit.record(c, r, action, status, "done"); !order.End {
 			s.sources.AddEvent(history.Measure, string(m.Kind)+" by "+c.name, strings.TrimPrefix(action, string(m.Kind)+" "))
 		}
-		if m.Host != "" && !order.End {
-			s.setOtherNames(w, r, m.Host)
-		}
 		writeJSON(w, status, s.measureList(r, confirmTimeout))
 	} else if s.audit.record(c, r, action, status, err.Error()); status == http.StatusForbidden {
 		s.forbid(w, []Scope{ScopeMeasures}, err.Error())
 	} else {
-		writeProblem(w, status, err.Error())
+		writeError(w, status, err)
 	}
 }
 
-func (s *Server) putMeasure(c *credential, m measure.Measure) (status int, err error) {
-	backend := s.sources.Operations()
+func (s *Server) checkMeasure(c *credential, m measure.Measure) (status int, err error) {
 	switch {
 	case !c.coversHost(m.Host):
 		return http.StatusForbidden, fmt.Errorf("the token %s is not valid for %s: name one of its hosts", c.name, cmp.Or(m.Host, "all hosts"))
-	case m.Host != "" && !m.Expires.IsZero() && !backend.Serves(m.Host):
-		return http.StatusNotFound, fmt.Errorf("this node does not serve the host %s", m.Host)
+	case m.Host != "" && !m.Expires.IsZero() && !s.sources.Operations().Serves(m.Host):
+		return http.StatusNotFound, typed.Invalid("host", m.Host, "is not known: this node does not serve the host "+m.Host)
 	}
-	m.By = c.name
-	switch err = backend.Measures.Put(m, len(c.hosts) > 0); {
+	return http.StatusOK, nil
+}
+
+func (s *Server) putMeasure(c *credential, m measure.Measure) (status int, err error) {
+	switch err = s.sources.Operations().Measures.Put(m, len(c.hosts) > 0); {
 	case err == nil:
 		return http.StatusOK, nil
 	case errors.Is(err, measure.ErrNotActive):

@@ -27,12 +27,12 @@ func (s *Server) probe(w http.ResponseWriter, r *http.Request) {
 	parsed, err := q.Parse()
 	switch {
 	case err != nil:
-		writeProblem(w, http.StatusBadRequest, err.Error())
+		writeError(w, http.StatusBadRequest, err)
 	case parsed.Method != http.MethodGet:
 		writeProblem(w, http.StatusBadRequest, "the method of a probe must be GET")
 	case s.viewOrError(w) != nil:
 		ctx, cancel := context.WithTimeout(r.Context(), probeTimeout)
 		defer cancel()
-		writeJSON(w, http.StatusOK, s.sources.Probe(ctx, parsed, q.Client))
+		writeJSON(w, http.StatusOK, s.sources.Probe(ctx, parsed))
 	}
 }

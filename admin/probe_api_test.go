@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"net/netip"
 	"strings"
 	"testing"
 
@@ -12,7 +11,7 @@ import (
 func TestProbe(t *testing.T) {
 	n := &fakeNode{purges: &purgesFake{}}
 	s, token, _ := newTestServer(t, n)
-	s.sources.Probe = func(_ context.Context, q view.ParsedQuery, _ netip.Addr) Probe {
+	s.sources.Probe = func(_ context.Context, q view.ParsedQuery) Probe {
 		return Probe{Status: 404, Detail: q.Target}
 	}
 	expect := func(token, body string, status int, want string) {

@@ -79,7 +79,7 @@ func (s *Server) postPurge(w http.ResponseWriter, r *http.Request) {
 			s.failPurge(w, r, p, err)
 			return
 		}
-		writeJSON(w, http.StatusOK, receipt)
+		writeJSON(w, http.StatusOK, s.withHostWarning(receipt))
 		return
 	}
 	receipt, err := purges.Purge(r.Context(), p.Request)
@@ -102,7 +102,7 @@ func (s *Server) postPurge(w http.ResponseWriter, r *http.Request) {
 	self := purgesPath + "/" + receipt.ID.String()
 	w.Header().Set("Location", self)
 	if status == http.StatusOK {
-		writeJSON(w, status, receipt)
+		writeJSON(w, status, s.withHostWarning(receipt))
 		return
 	}
 	writeJSON(w, status, acceptedResponse{receipt.ID, receipt.State, purgesLinks{self, purgesPath + "/events"}})
@@ -350,7 +350,7 @@ func (s *Server) getPurge(w http.ResponseWriter, r *http.Request) {
 		writeProblem(w, http.StatusNotFound, "unknown purge ID: the receipt may have expired")
 		return
 	}
-	writeJSON(w, http.StatusOK, receipt)
+	writeJSON(w, http.StatusOK, s.withHostWarning(receipt))
 }
 
 // purgePage is the response to GET /v1/purges.
@@ -390,7 +390,7 @@ func (s *Server) listPurges(w http.ResponseWriter, r *http.Request) {
 	for i := range list {
 		if canSeeReceipt(c, &list[i]) {
 			list[i].Targets = list[i].Targets[:min(len(list[i].Targets), pageTargetsMax)]
-			resp.Purges = append(resp.Purges, list[i])
+			resp.Purges = append(resp.Purges, s.withHostWarning(list[i]))
 		}
 	}
 	writeJSON(w, http.StatusOK, resp)

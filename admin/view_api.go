@@ -14,14 +14,14 @@ import (
 	"time"
 
 	"edgecdn/admin/view"
+	"edgecdn/internal/typed"
 	"edgecdn/request/measure"
 )
 
 const (
 	// pollOffset is the offset into each second at which streams query the nodes. The nodes read their
 	// counters at the start of the second.
-	pollOffset      = 200 * time.Millisecond
-	explainBytesMax = 64 << 10
+	pollOffset = 200 * time.Millisecond
 )
 
 // viewOrError returns the node's view. If it is unavailable, it writes an error response and returns
@@ -39,7 +39,7 @@ func (s *Server) watchOverview(w http.ResponseWriter, r *http.Request) {
 	if !ok {
 		return
 	}
-	q, scopes := view.OverviewQuery{Host: params.Get("host"), ByNode: params.Get("by_node") == "true"}, []Scope{ScopeRead}
+	q, scopes := view.OverviewQuery{Host: typed.Host(params.Get("host")), ByNode: params.Get("by_node") == "true"}, []Scope{ScopeRead}
 	if lists := params.Get("lists"); lists != "" {
 		if !s.authorize(w, r, credentialOf(r), ScopeRequests) {
 			return
@@ -87,16 +87,16 @@ func (s *Server) tail(w http.ResponseWriter, r *http.Request) {
 	}
 	recent, follow := count("recent", "20", view.RecentRequestsMax), count("follow", "0", view.FollowRequestsMax)
 	if err != nil {
-		writeProblem(w, http.StatusBadRequest, err.Error())
+		writeError(w, http.StatusBadRequest, err)
 		return
 	}
 	v := s.viewOrError(w)
 	if v == nil {
 		return
 	}
-	tail, err := v.Tail(filter, params.Get("node"), recent, follow)
+	tail, err := v.Tail(filter, typed.Text(params.Get("node")), recent, follow)
 	if err != nil {
-		writeProblem(w, http.StatusBadRequest, err.Error())
+		writeError(w, http.StatusBadRequest, err)
 		return
 	}
 	s.streamPolledEvents(w, r, []Scope{ScopeRequests}, follow > 0, func() any { return tail.Poll(r.Context()) })
@@ -121,10 +121,8 @@ func (s *Server) streamPolledEvents(w http.ResponseWriter, r *http.Request, scop
 
 // readExplainQuery decodes the body of explain and probe, or responds with 400.
 func readExplainQuery(w http.ResponseWriter, r *http.Request) (q view.ExplainQuery, ok bool) {
-	decoder := json.NewDecoder(http.MaxBytesReader(w, r.Body, explainBytesMax))
-	decoder.DisallowUnknownFields()
-	if err := decoder.Decode(&q); err != nil {
-		writeProblem(w, http.StatusBadRequest, `the body must be JSON such as {"url":"https://www.example.com/"}: `+err.Error())
+	if err := decodeForm(w, r, &q, `{"url":"https://www.example.com/"}`); err != nil {
+		writeError(w, http.StatusBadRequest, err)
 		return q, false
 	}
 	return q, true
@@ -142,7 +140,7 @@ func (s *Server) explain(w http.ResponseWriter, r *http.Request) {
 	}
 	explanation, err := v.Explain(r.Context(), q)
 	if err != nil {
-		writeProblem(w, http.StatusBadRequest, err.Error())
+		writeError(w, http.StatusBadRequest, err)
 		return
 	}
 	writeJSON(w, http.StatusOK, explanation)

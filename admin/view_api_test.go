@@ -57,7 +57,7 @@ func TestViewAPI(t *testing.T) {
 		{"/v1/tail?status=2xx", "", token, 200, "/orders", "RequestBatch"},
 		{"/v1/tail?status=bad", "", token, 400, "404 or 5xx", ""},
 		{"/v1/tail?recent=1001", "", token, 400, "0 to 1000", ""},
-		{"/v1/tail?node=b", "", token, 400, "no node", ""},
+		{"/v1/tail?node=b", "", token, 400, "name of a node", ""},
 		{"/v1/explain", `{"url":"a.example/x"}`, reader, 200, "a.example/x", ""},
 		{"/v1/explain", `{"url":"/x"}`, reader, 400, "not a valid URL", ""},
 	} {

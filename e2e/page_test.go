@@ -397,7 +397,7 @@ func (p *pageTab) testPurges() {
 	}
 	p.openScreen("now")
 	p.nodes[2].kill()
-	p.t.Log("silent after", p.awaitText("#node-traffic", `a\sserving[^]*b\sserving[^]*c\ssilent`))
+	p.t.Log("silent after", p.awaitText("#node-traffic", `a\sserving[^]*b\sserving[^]*c\sunreachable`))
 	p.awaitText("#problems", "Node c is unreachable")
 	purge("www.example.com/b", `[^]*a\sapplied[^]*b\sapplied[^]*c\sunreachable`)
 }

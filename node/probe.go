@@ -15,9 +15,9 @@ import (
 const probeBytesMax = 1 << 20
 
 // probe routes a request and sends it to its origin, bypassing the store and the other nodes.
-func (ex explainer) probe(ctx context.Context, q view.ParsedQuery, client netip.Addr) admin.Probe {
+func (ex explainer) probe(ctx context.Context, q view.ParsedQuery) admin.Probe {
 	scheme, local := ex.listenerFor(q.Scheme, q.Authority)
-	client = cmp.Or(client.Unmap(), netip.AddrFrom4([4]byte{127, 0, 0, 1}))
+	client := cmp.Or(q.Client, netip.AddrFrom4([4]byte{127, 0, 0, 1}))
 	x := ex.server.Preview(&message.Request{
 		Method: q.Method, Scheme: scheme, Authority: q.Authority, Target: q.Target, Fields: q.Fields,
 		Client: netip.AddrPortFrom(client, 0), Local: local, Proto: message.HTTP1, IgnoresMeasures: true,

@@ -86,6 +86,9 @@ func parseURL(text string) (Target, string) {
 	if problem := syntaxProblem(text); problem != "" {
 		return Target{}, problem
 	}
+	if text[0] == '/' {
+		return Target{}, fmt.Sprintf("%.80q has no host: write an absolute URL such as https://www.example.com/logo.svg", text)
+	}
 	scheme, rest, ok := strings.Cut(text, "://")
 	if scheme = strings.ToLower(scheme); !ok || scheme != "http" && scheme != "https" {
 		return Target{}, fmt.Sprintf("%.80q is not an absolute http or https URL, such as https://www.example.com/logo.svg", text)
@@ -185,7 +188,7 @@ func syntaxProblem(text string) string {
 	}
 	for i := range len(text) {
 		if text[i] <= ' ' || text[i] >= 0x7f {
-			return "has a space or a non-ASCII character: percent-encode it as clients do"
+			return "has a space, or a character outside printable ASCII: percent-encode it, such as %20 for a space"
 		}
 	}
 	return ""

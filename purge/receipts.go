@@ -3,6 +3,7 @@ package purge
 // receipts.go reports the status of purges on this node.
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -59,6 +60,8 @@ type Receipt struct {
 	Counts purged.Count `json:"counts"`
 	// Note explains a result that may surprise an operator.
 	Note string `json:"note,omitempty"`
+	// Warning names the hosts that this node does not serve. The admin API sets it.
+	Warning string `json:"warning,omitempty"`
 	// Converged is set once the purge is effective on all nodes, except those that have left or are
 	// gone. ConvergedAt is the latest time reported by any node, each by its own clock.
 	Converged   bool      `json:"converged"`
@@ -70,6 +73,17 @@ type Receipt struct {
 	Nodes []Node `json:"nodes"`
 	// Left names the nodes that have left without the purge. Convergence does not wait for them.
 	Left []string `json:"left,omitempty"`
+}
+
+// Hosts returns the hosts of the listed targets, sorted and each once.
+func (r *Receipt) Hosts() (hosts []string) {
+	for _, text := range r.Targets {
+		if t, problem := r.Kind.Parse(text); problem == "" {
+			hosts = append(hosts, cmp.Or(r.Host, t.Host))
+		}
+	}
+	slices.Sort(hosts)
+	return slices.Compact(hosts)
 }
 
 // EntryAt is a purge's position in its source log, and its local order.

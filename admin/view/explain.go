@@ -3,18 +3,16 @@ package view
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
 	"time"
 
 	"golang.org/x/net/http/httpguts"
-	"golang.org/x/net/idna"
 
 	"edgecdn/internal/authority"
 	"edgecdn/internal/reason"
-	"edgecdn/internal/textfile"
+	"edgecdn/internal/typed"
 )
 
 // PurgesShownMax is the maximum number of purges in an Explanation.
@@ -32,36 +30,45 @@ type ExplainQuery struct {
 	// Headers are lines like "Name: value".
 	Headers []string `json:"headers,omitempty"`
 	// Client is the address that the request comes from, for rules and access lists.
-	Client netip.Addr `json:"client,omitzero"`
+	Client string `json:"client,omitempty"`
 }
 
 // ParsedQuery is an ExplainQuery as a client would send it.
 type ParsedQuery struct {
 	Method, Scheme, Authority, Target string
+	Client                            netip.Addr
 	Fields                            []struct{ Name, Value string }
 }
 
-// Parse validates q and splits it into its parts.
+// explainFieldBytesMax limits the URL of a query, and all its headers together.
+const explainFieldBytesMax = 32 << 10
+
+// Parse validates q and splits it into its parts. Its error is a *typed.Error.
 func (q *ExplainQuery) Parse() (p ParsedQuery, err error) {
-	rest, _, _ := strings.Cut(textfile.Trim(q.URL), "#")
-	if scheme, after, ok := strings.Cut(rest, "://"); ok && !strings.ContainsAny(scheme, "/?") {
-		p.Scheme, rest = strings.ToLower(scheme), after
+	u := typed.SplitURL(q.URL)
+	p = ParsedQuery{Method: cmp.Or(typed.Text(q.Method), "GET"), Scheme: u.Scheme, Authority: u.Authority}
+	p.Target = "/" + strings.TrimPrefix(u.Target, "/")
+	p.Client, err = typed.Address("client", q.Client)
+	err = cmp.Or(
+		typed.CheckLength("url", authority.Masked(q.URL), explainFieldBytesMax),
+		typed.CheckLength("method", q.Method, explainFieldBytesMax),
+		typed.CheckLength("headers", strings.Join(q.Headers, "\n"), explainFieldBytesMax),
+		err)
+	if err != nil {
+		return p, err
 	}
-	end := strings.IndexAny(rest+"/", "/?")
-	p.Target = "/" + escapeTarget(strings.TrimPrefix(rest[end:], "/"))
-	p.Authority, _ = idna.ToASCII(strings.ToLower(rest[:end])) // validated below
-	if _, ok := authority.Parse(p.Authority, p.Scheme); !ok || !slices.Contains([]string{"", "http", "https"}, p.Scheme) {
-		return p, fmt.Errorf("%.80q is not a valid URL, such as https://www.example.com/page", authority.Masked(q.URL))
+	if _, ok := authority.Parse(p.Authority, p.Scheme); !ok || !u.IsHTTP() || len(q.URL) > explainFieldBytesMax {
+		return p, typed.Invalid("url", authority.Masked(q.URL), "is not a valid URL, such as https://www.example.com/page")
 	}
-	if p.Method = cmp.Or(q.Method, "GET"); !httpguts.ValidHeaderFieldName(p.Method) {
-		return p, fmt.Errorf("%.80q is not a valid HTTP method", q.Method)
+	if !httpguts.ValidHeaderFieldName(p.Method) {
+		return p, typed.Invalid("method", q.Method, "is not a valid HTTP method")
 	}
 	for _, line := range q.Headers {
 		name, value, ok := strings.Cut(line, ":")
-		name, value = strings.ToLower(strings.TrimSpace(name)), strings.TrimSpace(value)
+		name, value = strings.ToLower(typed.Text(name)), typed.Text(value)
 		switch {
 		case !ok || !httpguts.ValidHeaderFieldName(name) || !httpguts.ValidHeaderFieldValue(value):
-			return p, fmt.Errorf(`%.80q is not a valid header, such as "Accept-Language: de"`, line)
+			return p, typed.Invalid("headers", line, `is not a valid header, such as "Accept-Language: de"`)
 		case name == "host":
 			p.Authority = value
 		default:
@@ -69,19 +76,6 @@ func (q *ExplainQuery) Parse() (p ParsedQuery, err error) {
 		}
 	}
 	return p, nil
-}
-
-// escapeTarget percent-encodes spaces, control characters and non-ASCII bytes, as clients do.
-func escapeTarget(target string) string {
-	var b []byte
-	for _, c := range []byte(target) {
-		if c <= ' ' || c > '~' {
-			b = fmt.Appendf(b, "%%%02X", c)
-		} else {
-			b = append(b, c)
-		}
-	}
-	return string(b)
 }
 
 // Explanation describes how each node would handle a request.
@@ -156,8 +150,13 @@ const RedirectLoopNote = "this URL redirects to itself, usually because an http:
 
 // Explain queries all nodes about a request. It returns an error only if q is invalid.
 func (v *View) Explain(ctx context.Context, q ExplainQuery) (*Explanation, error) {
-	if _, err := q.Parse(); err != nil {
+	parsed, err := q.Parse()
+	if err != nil {
 		return nil, err
+	}
+	q.Client = ""
+	if parsed.Client.IsValid() { // release 0.12 reads only this form
+		q.Client = parsed.Client.String()
 	}
 	e := new(Explanation)
 	var purges []Purge

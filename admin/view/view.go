@@ -58,7 +58,7 @@ type Member struct {
 	Place *Place `json:"place,omitempty"`
 	// Out reports whether an operator has taken the node out of DNS.
 	Out bool `json:"out,omitempty"`
-	// Missing is why the node's data is absent: "silent", "left", "older version" or "no answer".
+	// Missing is why the node's data is absent: "unreachable", "left", "older version" or "no answer".
 	Missing string `json:"missing,omitempty"`
 	// LeftAt is when the node left, if it has.
 	LeftAt time.Time `json:"left_at,omitzero"`

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/netip"
 	"os"
 	"slices"
 	"strings"
@@ -18,11 +17,11 @@ import (
 // explainCmd shows what each node would do with a request.
 type explainCmd struct {
 	nodeFlags `embed:""`
-	URL       string     `arg:"" help:"The public URL. The scheme defaults to https if the node has an HTTPS listener."`
-	Header    []string   `short:"H" sep:"none" placeholder:"NAME:VALUE" help:"Request header, for variants, cookies and rules; may be repeated."`
-	Method    string     `short:"X" default:"GET" help:"Request method."`
-	Client    netip.Addr `placeholder:"ADDRESS" help:"The client's address, for rules and access lists."`
-	JSON      bool       `name:"json" help:"Print the response as JSON."`
+	URL       string   `arg:"" help:"The public URL. The scheme defaults to https if the node has an HTTPS listener."`
+	Header    []string `short:"H" sep:"none" placeholder:"NAME:VALUE" help:"Request header, for variants, cookies and rules; may be repeated."`
+	Method    string   `short:"X" default:"GET" help:"Request method."`
+	Client    string   `placeholder:"ADDRESS" help:"The client's address, for rules and access lists."`
+	JSON      bool     `name:"json" help:"Print the response as JSON."`
 }
 
 // Help implements kong.HelpProvider.

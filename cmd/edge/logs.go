@@ -23,7 +23,7 @@ type logsCmd struct {
 	Host      singleFlag `placeholder:"HOST" help:"Only this host."`
 	Path      string     `placeholder:"PREFIX" help:"Only paths with this prefix."`
 	Client    string     `placeholder:"ADDRESS" help:"Only this client address or network."`
-	Status    string     `help:"Only this status, such as 404 or 5xx."`
+	Status    string     `help:"Only these statuses, such as 404 or 404,5xx."`
 	Outcome   string     `help:"Only hit, validated, fetched, uncacheable or local; error selects 5xx responses, and miss all requests that went to an origin."`
 	Slower    string     `placeholder:"DURATION" help:"Only requests that took at least this long, such as 500ms."`
 	Node      string     `help:"Only this node."`

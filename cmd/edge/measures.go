@@ -131,4 +131,7 @@ func printMeasures(stdout io.Writer, list *admin.MeasureList) {
 	for _, node := range slices.Sorted(maps.Keys(list.Missing)) {
 		w.printRow("not confirmed by node " + node + ": " + list.Missing[node])
 	}
+	if len(list.Measures) > 0 && len(list.Stopped) > 0 {
+		w.printRow("stopped nodes get the measures when they return: " + strings.Join(list.Stopped, ", "))
+	}
 }

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"net/netip"
 	"strconv"
 
 	"edgecdn/admin"
@@ -14,9 +13,9 @@ import (
 // probeCmd tests a node's routes and origins.
 type probeCmd struct {
 	nodeFlags `embed:""`
-	URL       string     `arg:"" help:"The public URL. The scheme defaults to https if the node has an HTTPS listener."`
-	Header    []string   `short:"H" sep:"none" placeholder:"NAME:VALUE" help:"Request header; may be repeated."`
-	Client    netip.Addr `placeholder:"ADDRESS" help:"The client's address, for rules and access lists. Default: 127.0.0.1."`
+	URL       string   `arg:"" help:"The public URL. The scheme defaults to https if the node has an HTTPS listener."`
+	Header    []string `short:"H" sep:"none" placeholder:"NAME:VALUE" help:"Request header; may be repeated."`
+	Client    string   `placeholder:"ADDRESS" help:"The client's address, for rules and access lists. Default: 127.0.0.1."`
 }
 
 // Help implements kong.HelpProvider.

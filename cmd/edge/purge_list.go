@@ -48,30 +48,9 @@ func (c *purgeCmd) readTargets(stdin io.Reader) (targets []string, err error) {
 		}
 	}
 	for i := range targets {
-		targets[i] = c.adjustScheme(targets[i])
+		targets[i] = c.kind().Complete(targets[i])
 	}
 	return targets, nil
-}
-
-var (
-	httpScheme = regexp.MustCompile(`(?i)^https?://`)
-	// hostAndPath does not match file names such as logo.svg or static/app.js.
-	hostAndPath = regexp.MustCompile(`^(localhost|[\w-]+(\.[\w-]+)+|\[[\da-fA-F:.]+\])(:\d+)?/`)
-)
-
-// adjustScheme adds or removes the scheme as the API requires. A purge always covers both schemes.
-func (c *purgeCmd) adjustScheme(target string) string {
-	switch host := hostAndPath.FindString(target); {
-	case c.Prefix:
-		return httpScheme.ReplaceAllString(target, "")
-	case c.Host:
-		return strings.TrimSuffix(httpScheme.ReplaceAllString(target, ""), "/")
-	case c.kind() != purge.URL || host == "":
-		return target
-	case strings.HasSuffix(host, ":80/"):
-		return "http://" + target
-	}
-	return "https://" + target
 }
 
 // firstColumn returns the first column of line if the line could be a CSV row that starts with a URL.

@@ -194,7 +194,7 @@ func TestPurgeCommandFails(t *testing.T) {
 		{"a URL that is none", purgeCmd{Targets: []string{"https://a/", "https://a/#b"}}, "", nil, exitUsage, "https://a/#b: remove the fragment"},
 		{"a terminal escape", purgeCmd{Targets: []string{"https://a/\x1b[2J#b"}}, "", nil, exitUsage, "https://a/%1B[2J#b: "},
 		{"a pattern that reverses text", purgeCmd{Targets: []string{"http://a/\u202e/*"}}, "", nil, exitUsage, "http://a/%E2%80%AE/*: "},
-		{"a host of groups that is none", purgeCmd{Targets: []string{"x"}, Group: "https://a"}, "", nil, exitUsage, "groups.host: remove the scheme"},
+		{"a host of groups that is none", purgeCmd{Targets: []string{"x"}, Group: "https://a/b"}, "", nil, exitUsage, "groups.host: remove the scheme"},
 		{"after some that were purged", purgeCmd{Targets: []string{"-"}, Host: true}, numberedLines(256, "h%d") + "a/b", nil, exitUsage, "failed after purging 256 targets|a/b: "},
 		{"a line too long", purgeCmd{Targets: []string{"-"}}, strings.Repeat("x", 1<<17), nil, exitUsage, "longer than"},
 		{"an encoding that is none of URLs", purgeCmd{Targets: []string{"-"}}, "http://a/1\nhttp://a/\xfc\n", nil, exitFailed, "standard input:2: "},

@@ -133,7 +133,7 @@ func printStatus(stdout io.Writer, st *admin.Status) {
 	if c := st.Cluster; c != nil {
 		value := fmt.Sprintf("%s at %s, %d of %d nodes alive", c.Phase, c.Address, c.Alive, c.Members)
 		if len(c.Silent) > 0 {
-			value += ", SILENT: " + strings.Join(c.Silent, ", ")
+			value += ", UNREACHABLE: " + strings.Join(c.Silent, ", ")
 		}
 		row("cluster", value)
 	}

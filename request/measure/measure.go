@@ -5,6 +5,7 @@ package measure
 import (
 	"cmp"
 	"crypto/sha256"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -13,6 +14,7 @@ import (
 	"unicode"
 
 	"edgecdn/internal/authority"
+	"edgecdn/internal/typed"
 	"edgecdn/internal/unit"
 	"edgecdn/request/route"
 )
@@ -28,9 +30,11 @@ const (
 )
 
 const (
-	durationMax     = 7 * 24 * time.Hour
-	patternBytesMax = 100
-	hostBytesMax    = 253
+	durationMax            = 7 * 24 * time.Hour
+	patternBytesMax        = 256 // the user agent of a browser has up to about 200
+	encodedPatternBytesMax = 602 // leaves room for the other fields in a fact; JSON has six bytes for <
+	fieldBytesMax          = 1024
+	hostBytesMax           = 253
 )
 
 // Target identifies a measure by its kind and the requests that it applies to. An empty field matches all.
@@ -74,46 +78,87 @@ func (t Target) key() string {
 }
 
 // Parse validates o and returns its measure in canonical form. With End, the measure has expired.
+// A mistake in one field is a *typed.Error.
 func (o Order) Parse() (Measure, error) {
-	host, hostOK := authority.Parse(o.Host, "https")
-	client, clientErr := canonicalNetwork(o.Client)
-	except, exceptErr := canonicalNetwork(o.Except)
-	m := Measure{Target: Target{o.Kind, authority.WithoutPort(host), client, o.Agent}, Except: except}
-	duration, durationErr := unit.ParseDuration(o.For)
+	host, hostErr := canonicalHost(o.Host, o.Kind != Block)
+	client, clientErr := canonicalNetwork("client", o.Client)
+	except, exceptErr := canonicalNetwork("except", o.Except)
+	agent := cmp.Or(typed.Text(o.Agent), o.Agent)
+	if o.End { // release 0.12 kept the spaces around a pattern
+		agent = o.Agent
+	}
+	m := Measure{Target: Target{o.Kind, host, client, agent}, Except: except}
+	fieldErr := cmp.Or(hostErr, clientErr, exceptErr, checkAgent(agent))
 	switch {
 	case o.Kind != Block && o.Kind != Maintenance && o.Kind != Bypass:
 		return m, fmt.Errorf("unknown kind %.80q: use block, maintenance or bypass", o.Kind)
-	case (o.Host != "" || o.Kind != Block) && (!hostOK || m.Host == "" || len(m.Host) > hostBytesMax || strings.Contains(host, "*")):
-		return m, fmt.Errorf("%.80q is not a valid host: use one name, such as www.example.com", o.Host)
-	case clientErr != nil || exceptErr != nil:
-		return m, cmp.Or(clientErr, exceptErr)
-	case o.Kind != Block && o.Client+o.Agent != "":
+	case fieldErr != nil:
+		return m, fieldErr
+	case o.Kind != Block && client+agent != "":
 		return m, errors.New("only a block takes a client or a user agent")
-	case o.Kind == Block && (client == "" || strings.HasSuffix(client, "/0")) && strings.Trim(o.Agent, "*") == "":
+	case o.Kind == Block && (client == "" || strings.HasSuffix(client, "/0")) && strings.Trim(agent, "*") == "":
 		return m, errors.New("a block needs an address or a user agent that does not match everyone: use maintenance to close a host")
-	case len(o.Agent) > patternBytesMax || strings.ContainsFunc(o.Agent, func(c rune) bool { return !unicode.IsPrint(c) }):
-		return m, fmt.Errorf("the user agent must be at most %d bytes of printable text: use * for the rest", patternBytesMax)
 	case o.End == (o.For != ""):
 		return m, errors.New("give either a duration (--for 1h) or --end")
 	case o.End:
 		return m, nil
-	case durationErr != nil:
-		return m, fmt.Errorf("%.80q is not a duration: give each number a unit, as in 30m or 1h30m", o.For)
+	}
+	duration, err := unit.ParseDuration(typed.Text(o.For))
+	switch {
+	case err != nil:
+		return m, typed.Invalid("for", o.For, "is not a duration: give each number a unit, as in 30m or 1h30m")
 	case duration < time.Second || duration > durationMax:
-		return m, fmt.Errorf("%.80q is not a duration from 1s to 168h: lasting rules belong in edge.yaml", o.For)
+		return m, typed.Invalid("for", o.For, "is not a duration from 1s to 168h: lasting rules belong in edge.yaml")
 	}
 	m.Expires = time.Now().Add(duration).UTC()
 	return m, nil
 }
 
-func canonicalNetwork(text string) (string, error) {
+func canonicalHost(text string, required bool) (string, error) {
+	if text == "" && !required {
+		return "", nil
+	}
+	if err := typed.CheckLength("host", text, fieldBytesMax); err != nil {
+		return "", err
+	}
+	withPort, ok := authority.Parse(typed.Host(text), "https")
+	host := authority.WithoutPort(withPort)
+	if !ok || host == "" || len(host) > hostBytesMax || strings.Contains(host, "*") {
+		return "", typed.Invalid("host", text, "is not a valid host: use one name, such as www.example.com")
+	}
+	return host, nil
+}
+
+func checkAgent(pattern string) error {
+	encoded, _ := json.Marshal(pattern) // a string always encodes
+	if len(pattern) > patternBytesMax || len(encoded) > encodedPatternBytesMax {
+		advice := fmt.Sprintf("is too long: keep at most %d bytes, and use * for the rest", patternBytesMax)
+		return typed.Invalid("agent", pattern, advice)
+	}
+	if strings.ContainsFunc(pattern, func(c rune) bool { return !unicode.IsPrint(c) }) {
+		return typed.Invalid("agent", pattern, "must be printable text: use * for the rest")
+	}
+	return nil
+}
+
+// canonicalNetwork refuses a value of only spaces, because an empty one matches every client.
+func canonicalNetwork(field, text string) (string, error) {
 	if text == "" {
 		return "", nil
 	}
-	if problem := route.NetworkProblem(text); problem != "" {
-		return "", errors.New(problem)
+	if err := typed.CheckLength(field, text, fieldBytesMax); err != nil {
+		return "", err
 	}
-	p := network(text)
+	p, err := typed.Network(field, text)
+	if err != nil {
+		return "", err
+	}
+	if !p.IsValid() {
+		return "", typed.Invalid(field, text, "has only spaces")
+	}
+	if problem := route.NetworkProblem(p.String()); problem != "" {
+		return "", &typed.Error{Field: field, Problem: problem}
+	}
 	if p.IsSingleIP() {
 		return p.Addr().String(), nil
 	}

@@ -122,7 +122,7 @@ func TestInvalidOrders(t *testing.T) {
 	orders := []Order{{Target: valid}, {Target: valid, For: "169h"}, {Target: valid, For: "-1h"}, {Target: valid, For: "1"}, {Target: valid, For: "1h", End: true}, {Target: valid, For: "1h", Except: "me"}}
 	for _, target := range []Target{{Kind: "ban", Host: "a.test"}, {Kind: Block}, {Kind: Block, Host: "a.test"}, {Kind: Block, Agent: "**"}, {Kind: Block, Client: "::/0"},
 		{Kind: Block, Client: "10.0.0.1/8"}, {Kind: Block, Agent: "a\x1b[2J"}, {Kind: Block, Agent: "a", Host: ":80"}, {Kind: Maintenance}, {Kind: Maintenance, Host: "."},
-		{Kind: Bypass, Host: "*.a.test"}, {Kind: Bypass, Host: "https://a.test/"}, {Kind: Bypass, Host: "a.test", Client: "10.0.0.1"}} {
+		{Kind: Bypass, Host: "*.a.test"}, {Kind: Bypass, Host: "https://a.test/shop"}, {Kind: Bypass, Host: "a.test", Client: "10.0.0.1"}} {
 		orders = append(orders, Order{Target: target, For: "1h"})
 	}
 	for _, o := range orders {
