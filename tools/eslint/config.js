@@ -3,7 +3,6 @@ import globals from "globals";
 
 // Files that are older than this check are exempt.
 const old = [
-  "admin/page/app.js",
   "cmd/origin/script/pages/app.js",
   "e2e/testdata/npm/apis/{grpcweb,subscribe,yoga}.js",
   "e2e/testdata/npm/socketio/{clients,server}.js",
@@ -15,7 +14,12 @@ const old = [
 export default [
   { ignores: [...old, "bin", "data", "dist", "bench/out"] },
   js.configs.recommended,
-  { languageOptions: { globals: { ...globals.browser, ...globals.node } } },
+  { languageOptions: { globals: globals.browser } },
+  { ignores: ["admin/page/**"], languageOptions: { globals: globals.node } },
+  {
+    files: ["admin/page/*.js"],
+    rules: { eqeqeq: "error", "prefer-const": "error", "max-lines-per-function": ["error", 70] },
+  },
   {
     files: ["e2e/testdata/npm/nextjs/**/*.js"],
     languageOptions: { parserOptions: { ecmaFeatures: { jsx: true } } },
