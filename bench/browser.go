@@ -29,13 +29,15 @@ const browserRoutes = `    routes:
 `
 
 // browserLocations are the same for nginx. Like edge, it looks at the directory for each request, and compresses no
-// private page unless it is told to.
-const browserLocations = `location /files/ { root {dir}/../www; open_file_cache off; gzip off; }
+// private page unless it is told to. Without a lookup, its usual Cache-Status would end in a space, which h2load rejects.
+const browserLocations = `location /files/ {
+	root {dir}/../www; open_file_cache off; gzip off; add_header Cache-Status nginx;
+}
 location = /text/98kB.html {
 	proxy_pass http://origin; gzip off;
 	sub_filter https://old.example.com https://www.example.com; sub_filter_once off;
 }
-location /_origin/upload { proxy_pass http://origin; proxy_request_buffering off; }`
+location /_origin/upload { proxy_pass http://origin; proxy_request_buffering off; add_header Cache-Status nginx; }`
 
 // browserRow is a row, with what its responses must have.
 type browserRow struct {
