@@ -49,14 +49,14 @@ type replacer struct {
 	io.ReadCloser
 	replacements       []route.Replacement // longest first
 	secondBytes        [256]uint64         // for each first byte of a text, a bit for each second byte modulo 64
-	buffer             [32 << 10]byte
-	unscannedInput     []byte // read but not yet scanned
-	pendingReplacement string // the rest of a replacement
+	buffer             *[buffers.Size]byte // nil after the end of the body
+	unscannedInput     []byte              // read but not yet scanned
+	pendingReplacement string              // the rest of a replacement
 	err                error
 }
 
 func newReplacer(body io.ReadCloser, list []route.Replacement) *replacer {
-	r := &replacer{ReadCloser: body, replacements: list}
+	r := &replacer{ReadCloser: body, replacements: list, buffer: buffers.Get()}
 	for _, each := range list {
 		seconds := uint64(math.MaxUint64)
 		if len(each.Old) > 1 {
@@ -85,8 +85,11 @@ func (r *replacer) Read(p []byte) (n int, err error) {
 			copied := copy(p[n:], r.plainRun(len(p)-n))
 			n += copied
 			r.unscannedInput = r.unscannedInput[copied:]
-		case n > 0 || r.err != nil:
+		case r.err != nil:
+			r.releaseBuffer()
 			return n, r.err
+		case n > 0:
+			return n, nil
 		default:
 			kept, more := copy(r.buffer[:], r.unscannedInput), 0
 			more, r.err = r.ReadCloser.Read(r.buffer[kept:])
@@ -94,6 +97,15 @@ func (r *replacer) Read(p []byte) (n int, err error) {
 		}
 	}
 	return n, nil
+}
+
+// releaseBuffer is called when all input has been scanned. Close cannot call it, because it may interrupt a Read.
+func (r *replacer) releaseBuffer() {
+	if r.buffer != nil {
+		buffers.Put(r.buffer)
+		r.buffer = nil
+		r.unscannedInput = nil
+	}
 }
 
 // plainRun returns up to most bytes of the input at which no match starts. The caller has checked the first byte.

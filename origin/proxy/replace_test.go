@@ -11,7 +11,7 @@ import (
 
 // For any read sizes, the result equals that of strings.Replacer, and errors are preserved.
 func FuzzReplacer(f *testing.F) {
-	for _, seed := range []string{"", "aabcabxab", "xxa", strings.Repeat("abc-a", 14000), "--a\"--aab-a-x--a"} {
+	for _, seed := range []string{"", "aabcabxab", "xxa", strings.Repeat("abc-a", 28000), "--a\"--aab-a-x--a"} {
 		f.Add(seed)
 	}
 	list := []route.Replacement{{Old: "abc", New: "abcabc"}, {Old: "ab", New: "1"}, {Old: "x"}}
