@@ -27,6 +27,7 @@ import (
 
 var accessFixedConfigSites = []fixedConfigSite{
 	{"checks", onApplication, probeAccessChecks},
+	{"exact", onApplication, probeExactPaths},
 	{"nested", onApplication, probeInheritedAccessChecks},
 	{"passwords", onApplication, probePasswords},
 	{"links", onApplication, probeSignedLinks},

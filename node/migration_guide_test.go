@@ -26,6 +26,7 @@ import (
 // names an origin that closes the connection instead.
 var migrationCases = map[string][]string{
 	"`location /api/ { proxy_pass http://api; }`":   {"GET /api/a > 200 | X-Origin: api", "GET /a > 200 | X-Origin: web"},
+	"`location /admin { auth_basic ...; }`":         {"GET /admin > 401", "GET /admin/users > 401", "GET /a > 200"},
 	"`location /app/ { proxy_pass http://web/; }`":  {"GET /app/a > 200 | saw GET /a"},
 	"`location ~* \\.css$ { expires 1y; }`":         {"GET /a.CSS > 200 | Cache-Control: max-age=31536000", "GET /a > 200 | Cache-Control: max-age=60", "GET /b.css | X-Say: :status: 404 > 404 | Cache-Control: max-age=60"},
 	"`location ~ /\\. { deny all; }`":               {"GET /.git/config > 403", "GET /a/.env > 403", "GET /%2egit/a > 400", "GET /.well-known/a > 200"},

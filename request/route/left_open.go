@@ -25,6 +25,9 @@ func CheckRestrictions(hosts []Host, layouts map[string]*Layout, refuse, warn fu
 		}
 		for k := range h.Rules {
 			h.checkRule(fmt.Sprintf("%s.rules[%d]", at, k), &h.Rules[k], h.Rules[:k], refuse)
+			if rule := &h.Rules[k]; slices.Equal(rule.When.Path, []string{"/"}) {
+				h.checkHomePage(fmt.Sprintf("%s.rules[%d].when.path[0]", at, k), &rule.Access, refuse)
+			}
 		}
 		checkOtherPaths(at, h, common, layouts, refuse, warn)
 	}
@@ -32,6 +35,9 @@ func CheckRestrictions(hosts []Host, layouts map[string]*Layout, refuse, warn fu
 
 func (h *Host) checkRoute(at string, route *Path, nested routeIndex, refuse reporter) {
 	checkPolicy(at, &route.Policy, refuse)
+	if route.Path == "/" {
+		h.checkHomePage(at+".path", &route.Access, refuse)
+	}
 	if !route.Access.limitsClients() && !h.routeMayRemoveMethods(route, nested) {
 		return
 	}
@@ -42,6 +48,19 @@ func (h *Host) checkRoute(at string, route *Path, nested routeIndex, refuse repo
 	} else if looksLikeFolder(route.Path) && !namesPathsBelow {
 		refuse.add(at+".path", "%q matches only this exact path: write %q to include the paths below it, "+
 			"or add the route {path: %s} to leave them open", route.Path, below, below)
+	}
+}
+
+// checkHomePage refuses a restriction on "/", unless a route or rule names "/*". In nginx, "/" is the whole site.
+func (h *Host) checkHomePage(at string, a *Access, refuse reporter) {
+	if !a.limitsClients() {
+		return
+	}
+	isNamed := slices.ContainsFunc(h.Routes, func(route Path) bool { return route.Path == "/*" }) ||
+		slices.ContainsFunc(h.Rules, func(rule Rule) bool { return slices.Contains(rule.When.Path, "/*") })
+	if !isNamed {
+		refuse.add(at, `"/" matches only the home page: write "/*" to include all paths, `+
+			"or add the route {path: /*} to leave the others open")
 	}
 }
 

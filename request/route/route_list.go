@@ -19,8 +19,9 @@ type routeList struct {
 	exact, prefixes  map[string]*entry
 	longestPrefixLen int // limits the search in find
 
-	byFoldedPattern  map[string][]*entry
-	longestFoldedLen int // of the keys of byFoldedPattern
+	byFoldedPattern   map[string][]*entry
+	longestFoldedLen  int // of the keys of byFoldedPattern
+	longestClosingLen int // of those whose entry closes the paths below it
 }
 
 // An entry is one route of a list. With the settings of a host, it gives a Route.
@@ -92,6 +93,9 @@ func (l *routeList) add(config *Path) {
 	}
 	l.byFoldedPattern[folded] = append(l.byFoldedPattern[folded], e)
 	l.longestFoldedLen = max(l.longestFoldedLen, len(folded))
+	if config.closesPathsBelow() {
+		l.longestClosingLen = max(l.longestClosingLen, len(folded))
+	}
 }
 
 func (l *routeList) findEnclosingRestrictions(e *entry) {

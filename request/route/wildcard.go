@@ -172,9 +172,12 @@ func (w *wildcardPattern) match(s string, found *captures) bool {
 	return w.search(s, found)
 }
 
+// wildcardOffsets has an offset for each wildcard, and for the final "/*" that the guard may add to a pattern.
+type wildcardOffsets [wildcardsMax + 1]int
+
 // search is the backtracking part of match. It runs after the quick checks have passed.
 func (w *wildcardPattern) search(s string, found *captures) bool {
-	var begin, retryFrom [wildcardsMax]int
+	var begin, retryFrom wildcardOffsets
 	at, next := 0, 0                  // positions in s and in parts
 	star, starAt := -1, 0             // the last "*" after doubleStar, and the end of its match
 	doubleStar, doubleStarAt := -1, 0 // the last "**"
@@ -230,7 +233,7 @@ func (w *wildcardPattern) search(s string, found *captures) bool {
 
 // markFailed records that each "*" after part from, up to part to, cannot match again from a position
 // in its current segment.
-func (w *wildcardPattern) markFailed(s string, from, to int, begin, retryFrom *[wildcardsMax]int) {
+func (w *wildcardPattern) markFailed(s string, from, to int, begin, retryFrom *wildcardOffsets) {
 	for i := from + 1; i <= to; i++ {
 		if p := &w.parts[i]; p.kind == anyInSegment {
 			retryFrom[p.wildcardIndex] = begin[p.wildcardIndex] + len(firstSegment(s[begin[p.wildcardIndex]:])) + 1
@@ -247,7 +250,7 @@ func (p *part) nextEnd(s string, at int) int {
 }
 
 // capture stores the wildcards' offsets in found, after all parts have matched.
-func (w *wildcardPattern) capture(s string, begin *[wildcardsMax]int, found *captures) {
+func (w *wildcardPattern) capture(s string, begin *wildcardOffsets, found *captures) {
 	if found == nil {
 		return
 	}

@@ -1,0 +1,30 @@
+package e2e
+
+// Probes for restrictions whose patterns say less, or open more, than their author may have meant.
+
+import "fmt"
+
+// probeExactPaths restricts exact paths with each check. Nobody who lacks its rights may get a page below them.
+func probeExactPaths(d dice, s *comboSite) {
+	s.addLoginService(d, "")
+	s.normalisePath = pathNormalisers[1].read
+	s.addAliasPrefix(d.withPercentChance(50), "/en", "strip_prefix: /en")
+	for i, check := range comboAccessChecks {
+		for _, byRule := range []bool{false, true} {
+			if (check.ruleOnly && !byRule) || check.name == "methods" { // methods close no paths below
+				continue
+			}
+			exact := fmt.Sprintf("/admin%d%t", i, byRule)
+			s.configurePath(byRule, exact, s.accessCheckSettings(check.name))
+			s.configurePath(byRule, exact+"/help/*", `response: {set: {X-Robots-Tag: none}}`)
+			probes := []comboProbe{memberA.mayFail()}
+			for _, p := range visitorsLackingRights(check.requiredRights) {
+				p = p.mayFail()
+				probes = append(probes, p, p.withPath(exact+"%2fusers"), p.withPath("/en"+exact+"/users"))
+			}
+			s.serve(
+				comboResource{path: exact + "/users", requiredRights: check.requiredRights, beforeProbes: sendInOrder(probes...)},
+				comboResource{path: exact + "/help/start", beforeProbes: sendInOrder(guestC, visitorWithoutPassword)})
+		}
+	}
+}

@@ -1,0 +1,154 @@
+package route
+
+// exact_paths.go closes the paths below a restricted exact path. In nginx, "location /admin" is a prefix, so whoever
+// puts a password on /admin may mean /admin/users too. edge cannot know, so it neither serves that path nor asks for
+// the password, until the configuration names it.
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+)
+
+// ErrBelowRestriction is the ErrAmbiguous of a path below a restricted exact path.
+var ErrBelowRestriction = fmt.Errorf("%w: it is below a restricted exact path", ErrAmbiguous)
+
+// closedFolder holds the paths below one pattern of a rule.
+type closedFolder struct {
+	pattern string     // as configured
+	below   conditions // for folded paths
+	// isExcluded is set for a pattern under not, in a rule that lifts a restriction everywhere else.
+	isExcluded bool
+}
+
+// mayMeanFolder reports whether a pattern matches no path below it, and has no final slash. A restriction on
+// "/admin/" or "/" is checked when the configuration is loaded (left_open.go).
+func mayMeanFolder(pattern string) bool {
+	return strings.HasPrefix(pattern, "/") && !strings.HasSuffix(pattern, "/") && !strings.HasSuffix(pattern, "*")
+}
+
+// closesPathsBelow reports whether a route restricts an exact path.
+func (p *Path) closesPathsBelow() bool { return mayMeanFolder(p.Path) && p.Access.limitsClients() }
+
+// closedFolders returns the folders that a rule closes. A page that is gone closes none, and neither does a list of
+// methods.
+func (r *Rule) closedFolders() []closedFolder {
+	var folders []closedFolder
+	add := func(patterns []string, isExcluded bool) {
+		for _, pattern := range patterns {
+			meansOnePage := slices.Contains(patterns, pattern+"/") // see finalSlashProblem
+			if mayMeanFolder(pattern) && !meansOnePage {
+				folders = append(folders, closedFolder{pattern, foldPathsBelow(pattern), isExcluded})
+			}
+		}
+	}
+	if r.Access.limitsClients() || r.respondsWith(http.StatusUnauthorized, http.StatusForbidden) {
+		add(r.When.Path, false)
+	}
+	if r.Access.opens() {
+		add(r.When.Not.Path, true)
+	}
+	return folders
+}
+
+// foldPathsBelow compiles a pattern for itself and the paths below it.
+func foldPathsBelow(pattern string) conditions {
+	folded := foldPatterns([]string{pattern})
+	w := &folded.paths[0]
+	w.parts = append(w.parts, part{kind: anySubpath, wildcardIndex: w.wildcardCount()})
+	return folded
+}
+
+// bypassesExactPath reports whether path is below an exact path whose restriction the request would bypass. The
+// arguments are those of bypassesRestriction, for one folded form.
+func (in *accessCheck) bypassesExactPath(path, folded string, route *Route, rules ruleSet, s *checkScope) bool {
+	scope := *s
+	scope.anyMethod = true // the methods of a form say nothing about the pages below it
+	return in.bypassesExactRoute(path, folded, route, rules, &scope) ||
+		in.bypassesExactRule(path, folded, route, rules, &scope)
+}
+
+func (in *accessCheck) bypassesExactRoute(path, folded string, route *Route, rules ruleSet, s *checkScope) bool {
+	list := in.host.list
+	for end := min(len(folded)-1, list.longestClosingLen); end > 0; end-- {
+		if folded[end] != '/' {
+			continue
+		}
+		for _, e := range list.byFoldedPattern[folded[:end]] {
+			isClosed := e.config.closesPathsBelow() && !in.isNamedBelow(e.pattern, path, route)
+			if isClosed && in.bypassesRoute(in.host.route(e), rules, s) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func (in *accessCheck) bypassesExactRule(path, folded string, route *Route, rules ruleSet, s *checkScope) bool {
+	for i := range in.rules {
+		r := &in.rules[i]
+		if rules.active&r.maskBit == 0 {
+			continue
+		}
+		for k := range r.closedFolders {
+			folder := &r.closedFolders[k]
+			if !folder.below.matchesFolded(folded) || in.isNamedBelow(folder.pattern, path, route) {
+				continue
+			}
+			meant := rules // what applies if the pattern stands for its folder
+			switch {
+			case folder.isExcluded:
+				meant.matchAllForms &^= r.maskBit
+			case r.excluded.hasPath(path, nil) && r.foldedExcluded.surelyMatches(folded):
+				continue
+			default:
+				meant.matchAllForms |= r.maskBit
+			}
+			if in.bypassesRoute(route, meant, s) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// isNamedBelow reports whether a route or rule matches path with a pattern that begins with the exact pattern and a
+// slash. Its author knows that the exact pattern does not cover path. route is the route of path.
+func (in *accessCheck) isNamedBelow(exact, path string, route *Route) bool {
+	if isBelow(route.entry.pattern, exact) {
+		return true
+	}
+	for i := range in.host.config.Rules {
+		configured, compiled := &in.host.config.Rules[i], &in.host.rules.list[i]
+		// A rate limit for POST requests to /admin/* must not open them.
+		isConditional := compiled.required.testsMoreThanURL() || compiled.excluded.testsMoreThanURL()
+		if isConditional && !configured.Access.definesAllowedClients() {
+			continue
+		}
+		if compiled.required.matchesBelow(configured.When.Path, exact, path) && compiled.matches(path, &in.request) {
+			return true
+		}
+	}
+	return false
+}
+
+// matchesBelow reports whether path matches one of c's patterns that is below exact. patterns has their text.
+func (c *conditions) matchesBelow(patterns []string, exact, path string) bool {
+	compiled := c.paths
+	for _, pattern := range patterns {
+		if !strings.HasPrefix(pattern, "/") {
+			continue // it is among the segments
+		}
+		if isBelow(pattern, exact) && compiled[0].match(path, nil) {
+			return true
+		}
+		compiled = compiled[1:]
+	}
+	return false
+}
+
+func isBelow(pattern, folder string) bool {
+	rest, ok := strings.CutPrefix(pattern, folder)
+	return ok && strings.HasPrefix(rest, "/")
+}
