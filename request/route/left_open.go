@@ -43,9 +43,14 @@ func (h *Host) checkRoute(at string, route *Path, nested routeIndex, refuse repo
 	}
 	below := route.Path + "*"
 	_, namesPathsBelow := nested[below]
-	if problem := foreignSyntaxProblem(route.Path); problem != "" {
+	problem := foreignSyntaxProblem(route.Path)
+	switch {
+	case problem != "":
 		refuse.add(at+".path", "%s", problem)
-	} else if looksLikeFolder(route.Path) && !namesPathsBelow {
+	case !looksLikeFolder(route.Path) || namesPathsBelow:
+	case hasExtension(strings.TrimSuffix(route.Path, "/")):
+		refuse.add(at+".path", belowFileNameProblem, route.Path, below)
+	default:
 		refuse.add(at+".path", "%q matches only this exact path: write %q to include the paths below it, "+
 			"or add the route {path: %s} to leave them open", route.Path, below, below)
 	}
