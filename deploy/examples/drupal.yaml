@@ -13,7 +13,7 @@ hosts:
       key: {query: {deny: [gclid, "utm_*"]}, only: true}
       groups: [Cache-Tags]
       freshness:
-        - {status: [403, 404], lifetime: 10s, force: true}
+        - {status: [404], lifetime: 10s, force: true} # not 403, which may refuse only one visitor
         - {lifetime: 2m}
       stale_while_revalidate: 30s
       stale_if_error: 6h

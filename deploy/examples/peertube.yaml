@@ -34,8 +34,13 @@ hosts:
       - when: {path: [/client/assets/images/logo.svg, /client/assets/images/favicon.png, "/client/assets/images/icons/icon-#x#.png"]}
         origin: overrides
         fallback: {statuses: [404], origins: [client, app_client]}
+      # Private videos are in folders named "private". The application checks a token for each request.
+      - when: &private {path: [private]}
+        cache: {bypass: true}
       # Only these folders: the storage also has logs and private files.
-      - when: {path: &media [/static/thumbnails/*, /static/avatars/*, /static/webseed/*, /static/redundancy/*, /static/streaming-playlists/*]}
+      - when:
+          path: &media [/static/thumbnails/*, /static/avatars/*, /static/webseed/*, /static/redundancy/*, /static/streaming-playlists/*]
+          not: *private
         origin: storage
         rewrite: {strip_prefix: /static}
         fallback: {statuses: [404], origins: [app]}
@@ -44,10 +49,10 @@ hosts:
             Access-Control-Allow-Origin: "*"
             Access-Control-Allow-Methods: GET, OPTIONS
             Access-Control-Allow-Headers: Range, If-Modified-Since, Cache-Control, Content-Type, X-Requested-With
-      - when: {path: [/static/thumbnails/*, /static/avatars/*]}
+      - when: {path: [/static/thumbnails/*, /static/avatars/*], not: *private}
         origin: images
-      - when: {path: [/static/webseed/*]}
+      - when: {path: [/static/webseed/*], not: *private}
         rewrite: {to: "/videos/{1}"}
-      - when: {path: *media, methods: [OPTIONS]}
+      - when: {path: *media, methods: [OPTIONS], not: *private}
         respond: {status: 204}
         response: {set: {Access-Control-Max-Age: "1728000"}}

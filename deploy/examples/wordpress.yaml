@@ -32,6 +32,10 @@ hosts:
           methods: [GET, POST, PUT, PATCH, DELETE, OPTIONS]
           not: {path: [/.well-known/*]}
         respond: {status: 403}
+      # edge does not read .htaccess, so list each folder that a plugin protects with such a file.
+      # These have the paid downloads of WooCommerce and Easy Digital Downloads.
+      - when: {path: [woocommerce_uploads, /**/uploads/edd/*, "/**/uploads/sites/#/edd/*"]}
+        respond: {status: 403}
       - when: {path: [wp-admin, wp-json, "wp-*.php", xmlrpc.php, index.php, feed, "sitemap*.xml", cart, checkout, my-account]}
         cache: {bypass: true}
       - when: {query: ["*"]}
