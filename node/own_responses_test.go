@@ -144,3 +144,22 @@ hosts:
 	s.expect("a.test", "GET /a > 200 | Content-Type: application/pdf",
 		"GET /b > 404"+html, "GET /b > 404"+html, "GET /passed > 404"+html, "GET /down > 502"+html)
 }
+
+func TestPermanentRedirectForOneVisitorIsNotStored(t *testing.T) {
+	s := startRuleSite(t, `origins: {web: {url: WEB}}
+hosts:
+  - names: [a.test]
+    origin: web
+    redirects:
+      - {path: /language, when: {headers: [Accept-Language=de*]}, to: /de/, status: 301}
+      - {path: /guest, when: {not: {cookies: [session]}}, to: /login, status: 308}
+      - {path: /office, when: {clients: [127.0.0.1]}, to: /intranet, status: 301}
+      - {path: /cookie, to: "/home?lang={cookie.lang}", status: 301}
+      - {path: /query, to: "/new?id={query.id}", status: 301}
+      - {path: /proxy, when: {headers: [X-Old]}, to: /new, status: 301}`)
+	const noStore = " | Cache-Control: no-store"
+	s.expect("a.test",
+		"GET /language | Accept-Language: de > 301"+noStore, "GET /guest > 308"+noStore, "GET /office > 301"+noStore,
+		"GET /cookie | Cookie: lang=de > 301"+noStore,
+		"GET /query?id=1 > 301 | !Cache-Control", "GET /proxy | X-Old: 1 > 301 | !Cache-Control")
+}

@@ -20,6 +20,7 @@ type redirectIndex struct {
 	others []int // may match any path
 	// testingHeaders has those with a condition on a header or cookie.
 	testingHeaders []int
+	hasPersonal    bool // see redirect.isPersonal
 }
 
 func indexRedirects(redirects []Redirect) *redirectIndex {
