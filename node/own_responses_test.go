@@ -163,3 +163,20 @@ hosts:
 		"GET /cookie | Cookie: lang=de > 301"+noStore,
 		"GET /query?id=1 > 301 | !Cache-Control", "GET /proxy | X-Old: 1 > 301 | !Cache-Control")
 }
+
+func TestErrorPageWithItsOwnStatusKeepsItsType(t *testing.T) {
+	s := startRuleSite(t, `
+origins: {files: {directory: DIR/d}}
+hosts:
+  - names: [a.test]
+    origin: files
+    cache: {freshness: [{status: [404], lifetime: 1m}]}
+    fallback: {page: DIR/error.html, statuses: [404], status: 200}
+    response: {set: {Content-Type: application/pdf}}
+    routes:
+      - {path: /passed, cache: {bypass: true}}
+      - {path: /gone, fallback: {page: DIR/error.html, statuses: [404], status: 410}}`, "d/a.html", "error.html")
+	const page = " | Content-Type: text/html; charset=utf-8 | Edge-Error-Page: 404"
+	s.expect("a.test", "GET /a.html > 200 | Content-Type: application/pdf | !Edge-Error-Page",
+		"GET /b > 200"+page, "GET /b > 200"+page+wantCacheHit, "GET /passed > 200"+page, "GET /gone > 410"+page)
+}
