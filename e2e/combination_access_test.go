@@ -28,6 +28,7 @@ import (
 var accessFixedConfigSites = []fixedConfigSite{
 	{"checks", onApplication, probeAccessChecks},
 	{"exact", onApplication, probeExactPaths},
+	{"extension", onApplication, probePublicExtension},
 	{"nested", onApplication, probeInheritedAccessChecks},
 	{"passwords", onApplication, probePasswords},
 	{"links", onApplication, probeSignedLinks},

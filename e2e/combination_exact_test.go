@@ -28,3 +28,24 @@ func probeExactPaths(d dice, s *comboSite) {
 		}
 	}
 }
+
+// probePublicExtension opens style sheets on a host with a password. Its application also answers such paths with
+// pages, which the office may have stored.
+func probePublicExtension(_ dice, s *comboSite) {
+	s.host.add("%s", s.accessCheckSettings("users"))
+	s.configurePath(true, "/**.css", `access: {public: true}`)
+	s.host.add(`rules: [{when: {clients: [%s100]}, access: {public: true}}]`, officeNetwork)
+	guest := visitorWithoutPassword.mayFail()
+	for i, contentType := range []string{"text/html", "application/json"} {
+		s.serve(comboResource{
+			path: fmt.Sprintf("/account/%d.css", i), header: []string{"Content-Type", contentType},
+			reads: func(*comboRequest) string { return "page" }, variantRights: passwordRight,
+			beforeProbes: sendInOrder(guest, memberA.mayFail(), memberA.mayFail(), guest,
+				guest.with("Range", "bytes=0-299"), guest.withMethod("POST", "a")),
+		})
+	}
+	s.serve(comboResource{
+		path: "/site.css", header: []string{"Content-Type", "text/css"},
+		beforeProbes: sendInOrder(visitorWithoutPassword, memberA, visitorWithoutPassword),
+	})
+}

@@ -99,6 +99,9 @@ func (p *Proxy) callOrigin(q *originRequest) (*http.Response, []message.Field, e
 	} else if p.IsLocal(q.Origin) {
 		fields = q.redirectToSlash(resp, fields)
 	}
+	if err == nil && q.route.FilesOnly && !p.isReadOnly(q.Origin) {
+		resp, fields = withholdPage(resp, fields)
+	}
 	trace.From(q.Context()).AddFetch(q.Origin, time.Since(start), failure)
 	return resp, slices.DeleteFunc(fields, isEmptyCoding), err
 }
