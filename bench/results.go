@@ -129,7 +129,8 @@ Figures that vary between runs have two or three significant digits. Ratios are 
 
 // topicPageOrder come first on the page, in this order.
 var topicPageOrder = []string{
-	"visits", "shop", "workload", "offload", "network", "failover", "neighbours", "http1", "http1-tls", "http2", "http3",
+	"visits", "shop", "workload", "offload", "cookies", "network", "failover", "neighbours",
+	"http1", "http1-tls", "http2", "http3",
 	"disk", "disk-tls", "visitor", "browser", "miss", "pass", "pass-tls", "pass-h2", "handshakes", "origin-handshakes",
 	"overload", "uplink", "live", "burst", "latency", "heap", "large", "idle", "layer4-tcp", "layer4-udp", "dns", "steering",
 }

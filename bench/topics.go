@@ -44,6 +44,7 @@ func allBenchmarkTopics(s *suite) []*benchmarkTopic {
 			name: "offload", title: "What a full cache keeps from the origin", note: offloadNote,
 			customMeasure: measureOffload,
 		},
+		{name: "cookies", title: "What visitors' cookies cost the origin", customMeasure: measureCookies},
 		{name: "network", title: "Visitors on real networks", customMeasure: measureNetwork},
 		{
 			name: "http1", title: "Memory hits over plain HTTP/1.1", description: "wrk, 32 connections, 16 URLs of each size. " + netHTTPDescription, note: http1Note,
