@@ -260,7 +260,7 @@ hosts[].cache.key.query.sort:
 hosts[].cache.freshness[].status:
   to: Cache permanent redirects for an hour, if they have no TTL
   write: {cache: {freshness: [{status: [301, 308], lifetime: 1h}]}}
-  warning: If the origin redirects only guests in this way, members get that redirect too.
+  warning: If the origin redirects only guests in this way, members whom edge does not recognise get that redirect too.
   shows: ["GET / | X-Say: :status: 301; Location: /a; Cache-Control: > 301 | Cache-Status: *ttl=3???; stored"]
 hosts[].cache.freshness[].types:
   to: Cache style sheets and fonts for a day, if they have no TTL

@@ -118,20 +118,21 @@ func (l *lifetime) hasStatus(status int) bool {
 			return true
 		}
 	}
-	if l.ttl > 0 && refusesOneVisitor(status) {
+	if l.ttl > 0 && RefusesOneVisitor(status) {
 		return false
 	}
 	return status >= 200 && status <= 599 && l.statusClassMask&(1<<(status/100)) != 0
 }
 
-// refusesOneVisitor reports whether a status is usually about who asks or how, so that a TTL for its whole class
-// would lock everybody out.
-func refusesOneVisitor(status int) bool {
-	return status == 401 || status == 403 || status == 429 || BlamesHeaders(status)
+// RefusesOneVisitor reports whether a status is usually about who asks or how, so that storing it would lock everybody
+// out. Any client can provoke 400 and 431 for any URL, with a large or malformed header.
+func RefusesOneVisitor(status int) bool {
+	switch status {
+	case 400, 401, 403, 428, 429, 431, 511:
+		return true
+	}
+	return false
 }
-
-// BlamesHeaders reports whether any client can provoke a status for any URL, with a large or malformed header.
-func BlamesHeaders(status int) bool { return status == 400 || status == 431 }
 
 // hasType reports whether contentType matches one of types, ignoring parameters and case (RFC 9110
 // 8.3.1).
