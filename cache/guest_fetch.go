@@ -36,13 +36,26 @@ type guestFetch struct {
 	want      likeness // of the visitor's response; the zero value for a revalidation
 	part      *slice   // nil for the whole body
 	viaOwner  bool     // another node may fetch; it would store the response without checking the likeness
+	// afterSuccess is set if the origin has just served the visitor, so that a failure concerns only guests.
+	afterSuccess bool
+	awaited      bool   // other visitors wait for the response
+	endTrial     func() // nil unless the fetch counts as a possible refusal; see guestLog.beginTrial
 }
 
 func (g *guestFetch) isRevalidation() bool { return g.want == likeness{} }
 
+func (g *guestFetch) end() {
+	if g.endTrial != nil {
+		g.endTrial()
+		g.endTrial = nil
+	}
+}
+
 // accepts reports whether resp is what the visitor got.
 func (g *guestFetch) accepts(resp *proxy.Response) bool {
 	switch {
+	case g.afterSuccess && policy.IsOriginError(resp.Code):
+		return false
 	case g.isRevalidation():
 		return true
 	case g.statedTTL:
@@ -85,14 +98,22 @@ func (c *Cache) startGuestFetch(guest *message.Request, fetch guestFetch) bool {
 	if c.retired.Load() || c.guests.isPaused(guest) {
 		return false
 	}
-	if !fetch.statedTTL {
-		c.guests.pause(guest, guestInterval, reason.None)
-	}
 	fd := c.objects.find(guest)
 	if fetch.statedTTL && fd.resp != nil && fd.resp.Usable(time.Now().UnixNano()) == policy.UseFresh {
 		fd.close()
 		return true
 	}
+	if !fetch.isRevalidation() && !fetch.awaited && !c.folders.covers(guest, c.purges.NameHashes(guest).URL) {
+		fetch.endTrial = c.guests.beginTrial(guest)
+		if fetch.endTrial == nil {
+			fd.close()
+			return false
+		}
+	}
+	if !fetch.statedTTL {
+		c.guests.pause(guest, guestInterval, reason.None)
+	}
+	guest.FollowsSuccess = fetch.afterSuccess
 	f := c.prepareFill(guest, fd, fetch.part)
 	f.purpose = forGuest
 	f.guest = &fetch
@@ -101,6 +122,8 @@ func (c *Cache) startGuestFetch(guest *message.Request, fetch guestFetch) bool {
 	}
 	if c.fills.startBackground(f) {
 		c.stats.GuestFetches.Add(1)
+	} else {
+		fetch.end()
 	}
 	return true
 }
@@ -108,17 +131,22 @@ func (c *Cache) startGuestFetch(guest *message.Request, fetch guestFetch) bool {
 // fetchForGuest is the variant of fetch for a guest fetch. Clients may have joined the fill. A failure may affect only
 // guests, so after one those clients send their own requests.
 func (f *fill) fetchForGuest() {
-	if f.guest.statedTTL && f.guest.isRevalidation() {
+	defer f.guest.end()
+	if f.guest.statedTTL && f.guest.isRevalidation() && !f.guest.afterSuccess {
 		f.fetch()
 		return
 	}
 	resp, err := f.fetchResponse()
 	if err == nil && !f.guest.statedTTL && isRefusal(resp.Code) {
 		f.cache.guests.pause(f.request, guestRefusalInterval, reason.None)
+		f.countRefusal(resp.Code)
 	}
 	switch {
+	case err != nil && f.guest.statedTTL:
+		f.cache.guests.pause(f.request, guestRetryInterval, reason.None)
 	case err != nil:
 	case f.guest.accepts(resp):
+		f.guest.end() // the body may take long
 		err = f.decideVerdict(resp)
 	case f.guest.statedTTL:
 		f.fwdStatus = resp.Code
@@ -132,12 +160,13 @@ func (f *fill) fetchForGuest() {
 }
 
 // pauseGuests pauses the guest fetches of f's URL, because one got a response with this status that was not stored.
-// A failure does not, because visitors do not wait for each other during a pause.
+// A failure that may concern everybody does not, because visitors do not wait for each other during a pause.
 func (f *fill) pauseGuests(status int, why reason.Reason) {
 	pause, cause := guestRetryInterval, reason.GuestsDiffer
 	switch {
-	case policy.IsOriginError(status):
+	case policy.IsOriginError(status) && !f.guest.afterSuccess:
 		return
+	case policy.IsOriginError(status):
 	case status == http.StatusNotFound: // a replica may lack a new file
 		pause = guestInterval
 	case isRefusal(status):
@@ -149,4 +178,15 @@ func (f *fill) pauseGuests(status int, why reason.Reason) {
 		cause = why
 	}
 	f.cache.guests.pause(f.request, pause, cause)
+	f.countRefusal(status)
 }
+
+// countRefusal counts a guest fetch's status against its visitor, unless the visitor would have got it too.
+func (f *fill) countRefusal(status int) {
+	if mayCauseBan(status) && (f.guest.afterSuccess || !isMissing(status)) {
+		f.cache.guests.countRefusal(f.request)
+	}
+}
+
+// mayCauseBan reports whether an origin may hold a response with this status against the client.
+func mayCauseBan(status int) bool { return isRefusal(status) || status == http.StatusTooManyRequests }

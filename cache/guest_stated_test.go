@@ -33,12 +33,12 @@ func TestGuestsCopyKeepsUpWithAStatedTTL(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				b := newFixture(t, route.Host{}, false)
 				guests := b.splitByCookie(pageWith("page for ann", header...), pageWith("page for all", header...))
-				wantCacheStatus(t, b.getFile(sessionCookie), "detail=cookie")
+				wantCacheStatus(t, b.getFile(analyticsCookie), "detail=cookie")
 				for round := range int64(3) {
-					if got := b.getFile(sessionCookie).body.String(); got != "page for ann" {
+					if got := b.getFile(analyticsCookie).body.String(); got != "page for ann" {
 						t.Errorf("without a fresh copy, ann got %q, want her own page", got)
 					}
-					for _, w := range []*recorder{b.getFile(sessionCookie), b.getFile()} {
+					for _, w := range []*recorder{b.getFile(analyticsCookie), b.getFile()} {
 						wantCacheStatus(t, w, "hit;")
 						if w.body.String() != "page for all" || guests.Load() != round+1 {
 							t.Errorf("got %q after %d guest fetches, want the guests' page after %d",

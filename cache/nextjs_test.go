@@ -58,8 +58,8 @@ func TestGuestFetchOfANextLinkKeepsItsReferringPath(t *testing.T) {
 			return scriptedResponse([]byte(header + "\nnews"))(q)
 		}
 		from := message.Field{"next-url", "/home"}
-		b.getFile(sessionCookie, from)
-		b.getFile(sessionCookie, from)
-		wantCacheStatus(t, b.getFile(sessionCookie, from), "hit;")
+		b.getFile(analyticsCookie, from)
+		b.getFile(analyticsCookie, from)
+		wantCacheStatus(t, b.getFile(analyticsCookie, from), "hit;")
 	})
 }

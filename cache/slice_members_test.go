@@ -91,7 +91,7 @@ func TestSliceThatOnlyMembersGet(t *testing.T) {
 					defer synctest.Wait()
 					return b.do(t.Context(), b.request("GET", "/video", memberCookie, message.Field{"range", part}))
 				}
-				o.cacheControl = "max-age=600"
+				o.cacheControl = "public, max-age=600"
 				get("bytes=0-0")
 				if o.cacheControl = "private"; c.vary == "" {
 					o.etag = `"alice"`

@@ -4,7 +4,7 @@ package cache
 // it. Lookup asks too, so nothing here allocates.
 
 import (
-	"cmp"
+	"slices"
 
 	"edgecdn/cache/cachekey"
 	"edgecdn/cache/policy"
@@ -66,14 +66,12 @@ func (c *Cache) forbiddenReason(r *message.Request, conds *policy.Conditions, p 
 	return c.memberReason(r, p)
 }
 
-// memberReason returns why r may be from a member if p is only for guests, and otherwise None.
+// memberReason returns why r may be from a member who must not get p, or None. Directories and buckets know no members.
 func (c *Cache) memberReason(r *message.Request, p *policy.Response) reason.Reason {
-	if !p.GuestsOnly() {
-		return reason.None
+	why := p.MemberReason(r)
+	seesCredentials := func(origin string) bool { return c.credentialReason(r, origin, nil) != reason.None }
+	if why == reason.None || seesCredentials(r.Route.Origin) || slices.ContainsFunc(r.Route.Fallbacks, seesCredentials) {
+		return why
 	}
-	why := c.credentialReason(r, r.Route.Origin, p.DocumentVary())
-	for _, origin := range r.Route.Fallbacks {
-		why = cmp.Or(why, c.credentialReason(r, origin, p.DocumentVary()))
-	}
-	return why
+	return reason.None
 }

@@ -69,7 +69,7 @@ var sharingRows = []struct {
 	{header: []string{"Content-Type", "application/pdf"}},
 	{header: []string{"Content-Type", "image/png", "Content-Disposition", "attachment"}},
 	{header: []string{"Content-Type", "image/png", "Location", "/$variant"}, status: http.StatusFound},
-	{header: []string{"Content-Type", "image/png"}, shares: "Cookie"},
+	{header: []string{"Content-Type", "image/png"}},
 	{header: []string{"Content-Type", "image/png", "Cache-Control", ""}},
 }
 

@@ -97,7 +97,7 @@ func CookieHeader(r *message.Request) string {
 // SendsUnkeyedCookies reports whether a shared fetch for r would carry a cookie that is not in the key.
 // Any such cookie may be a session.
 func SendsUnkeyedCookies(r *message.Request) bool {
-	if OnlyKeyCookies(r.Route) || slices.Contains(r.Route.Key.Headers, "cookie") || r.Route.Request.Removes("cookie") {
+	if !fetchesCarryCookies(r.Route) {
 		return false
 	}
 	for _, f := range r.Fields {
@@ -116,9 +116,18 @@ func SendsUnkeyedCookies(r *message.Request) bool {
 // hasUnkeyedCookies reports whether r has a named cookie whose value is not in the key.
 func hasUnkeyedCookies(r *message.Request) bool {
 	for name := range message.Cookies(r.Fields) {
-		if !slices.Contains(r.Route.Key.Cookies, name) && !r.Route.Cookies.Match(name) {
+		if !isKeyedCookie(r.Route, name) {
 			return true
 		}
 	}
 	return false
+}
+
+// fetchesCarryCookies reports whether a shared fetch on the route may carry cookies that are not in the key.
+func fetchesCarryCookies(rt *route.Route) bool {
+	return !OnlyKeyCookies(rt) && !slices.Contains(rt.Key.Headers, "cookie") && !rt.Request.Removes("cookie")
+}
+
+func isKeyedCookie(rt *route.Route, name string) bool {
+	return slices.Contains(rt.Key.Cookies, name) || rt.Cookies.Match(name)
 }

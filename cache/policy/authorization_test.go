@@ -44,14 +44,14 @@ func TestRulesDoNotExtendTheSharingOfLogins(t *testing.T) {
 		{"default", "cc: must-revalidate, no-cache|last-modified: @-100", ""},
 		{"default", "cc: must-revalidate", ""},
 		{"default", "cc: must-revalidate|expires: @60", ""},
-		{"default", "cc: public|last-modified: @-100", ""},
+		{"default", "cc: public|last-modified: @-100", "authorization"},
 		{"default", "cc: public, max-age=0", ""},
 		{"default", "cc: public, max-age=0, stale-while-revalidate=60", ""},
 		{"default", "cc: public, max-age=60, no-store, must-understand", ""},
 		{"hour", "cc: must-revalidate", "authorization"},
 		{"hour", "cc: must-revalidate, max-age=60", ""},
 		{"hour", "cc: public, no-cache", ""},
-		{"hour", "cc: public", ""},
+		{"hour", "cc: public", "authorization"},
 		{"forced hour", "cc: must-revalidate, max-age=3599", "authorization"},
 		{"forced hour", "cc: must-revalidate, max-age=3600", ""},
 		{"forced hour", "cc: must-revalidate, max-age=0|vary: authorization", ""},
@@ -103,7 +103,7 @@ func TestNoRuleGivesAGuestMoreThanTheOriginAllows(t *testing.T) {
 		}
 		says := func(word string) bool { return slices.Contains(said, word) }
 		forbidden := says("no-store") || says("private") || says("no-cache")
-		if says("public") && !forbidden && !says("max-age=0") && !says("s-maxage=0") {
+		if says("public") && says("max-age=60") && !forbidden && !says("max-age=0") && !says("s-maxage=0") {
 			continue
 		}
 		text := "cc: " + strings.Join(said, ", ")

@@ -51,15 +51,20 @@ func TestOnlyTheOriginPermitsSharing(t *testing.T) {
 		{200, "content-type: text/x-component|cc: max-age=60", ""},
 		{200, "content-type: text/vnd.turbo-stream.html|cc: max-age=60", ""},
 		{200, "content-type: text/calendar|cc: max-age=60", ""},
-		{200, "content-type: text/css|cc: max-age=60", "cookie"},
-		{200, "content-type: text/javascript; charset=utf-8|cc: max-age=60", "cookie"},
+		{200, "content-type: text/css|cc: max-age=60", ""},
+		{200, "content-type: text/javascript; charset=utf-8|cc: max-age=60", ""},
 		{200, "content-type: application/pdf|cc: max-age=60", ""},
 		{200, image + "content-disposition: Attachment; filename=a|cc: max-age=60", ""},
 		{301, "location: /ann|cc: max-age=60", ""},
 		{302, image + "location: /ann|cc: max-age=60", ""},
 		{302, "location: /all|cc: public, max-age=60", all},
-		{200, image + "cc: max-age=60", "cookie"},
-		{200, "content-type: image/svg+xml|content-disposition: inline|expires: @60", "cookie"},
+		{200, image + "cc: max-age=60", ""},
+		{200, "content-type: image/svg+xml|content-disposition: inline|expires: @60", ""},
+		{200, "content-type: application/zip|cc: max-age=60", ""},
+		{200, "content-type: application/vnd.apple.mpegurl|cc: max-age=60", ""},
+		{404, image + "cc: max-age=60", ""},
+		{200, image + "cc: public|expires: @60", all},
+		{200, image + "cc: public|last-modified: @-9000", ""},
 		{200, image + "last-modified: @-9000", ""},
 		{200, image, ""},
 	} {
@@ -68,8 +73,8 @@ func TestOnlyTheOriginPermitsSharing(t *testing.T) {
 		}
 	}
 	guessed := image + "cc: public|last-modified: @-9000"
-	check(t, sharedCredentials(plain, 200, guessed), "authorization", "public with a guessed TTL")
-	check(t, sharedCredentials(defaultTTL, 200, guessed), all, "public with a rule's TTL")
+	check(t, sharedCredentials(plain, 200, guessed), "", "public with a guessed TTL")
+	check(t, sharedCredentials(defaultTTL, 200, guessed), "", "public with a rule's TTL")
 }
 
 func TestExcludedCookiesNeedOnlyATTL(t *testing.T) {

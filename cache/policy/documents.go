@@ -34,21 +34,10 @@ func (p *Received) IsGuessedDocument(rt *route.Route) bool {
 	return !explicit && ttl > 0 && isDocument(p.Fields)
 }
 
-// limitGuessedDocument applies the limits to a stored header. They are not part of its encoding, so
-// they also hold for what an earlier release has stored.
+// limitGuessedDocument applies the limit to a stored header. It is not part of its encoding, so it also holds for what
+// an earlier release has stored.
 func (p *Response) limitGuessedDocument(fields []message.Field) {
 	if p.HasGuessedTTL() && isDocument(fields) {
 		p.freshUntil = min(p.freshUntil, p.ageZeroAt+int64(documentHeuristicMax))
-		p.guestsOnly = true
-		vary, _ := VaryNames(fields)
-		for _, name := range vary {
-			p.documentVary = append(p.documentVary, strings.Clone(name))
-		}
 	}
 }
-
-// GuestsOnly reports whether p must not serve a request that has credentials outside the key and DocumentVary.
-func (p *Response) GuestsOnly() bool { return p.guestsOnly }
-
-// DocumentVary returns the names in Vary if GuestsOnly reports true. It does not allocate.
-func (p *Response) DocumentVary() []string { return p.documentVary }

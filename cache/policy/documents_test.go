@@ -16,8 +16,9 @@ func TestDocumentOfEarlierReleaseLosesItsLongGuess(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if guessed := flags != 0; p.FreshFor(0) != want || p.GuestsOnly() != guessed {
-			t.Errorf("fresh for %v, only for guests: %t; want %v, %t", p.FreshFor(0), p.GuestsOnly(), want, guessed)
+		guestsOnly := p.audience == withoutCredentials
+		if guessed := flags != 0; p.FreshFor(0) != want || guestsOnly != guessed {
+			t.Errorf("fresh for %v, only for guests: %t; want %v, %t", p.FreshFor(0), guestsOnly, want, guessed)
 		}
 	}
 }
