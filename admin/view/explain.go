@@ -227,6 +227,8 @@ type Unstored struct {
 	Reason reason.Reason
 	Status int
 	Text   string
+	// Credential names the cookie or header behind Reason; see trace.Fetch.
+	Credential string
 }
 
 // LastUncacheable returns why the response to the latest GET of a URL that went to an origin was not
@@ -241,7 +243,7 @@ func (c *recorder) LastUncacheable(host, target string) (last Unstored) {
 				latest, last = r.Start, Unstored{}
 				if r.Kind == Uncacheable || r.Detail == reason.FirstRequest.String() {
 					d := r.diagnose()
-					last = Unstored{reason.Parse(d.cause), d.status, d.withStatus(d.reason())}
+					last = Unstored{reason.Parse(d.cause), d.status, d.withStatus(d.reason()), d.credential}
 				}
 			}
 		}
