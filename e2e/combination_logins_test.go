@@ -11,6 +11,8 @@ import (
 
 var loginFixedConfigSites = []fixedConfigSite{
 	{"guest-content", onApplication, probeGuestContent},
+	{"members-pages", onApplication, probeMembersPages},
+	{"public-folder", onApplication, probePublicFolder},
 	{"credentials", onApplication, probeCredentials},
 	{"credentials-forced", onApplication, func(d dice, s *comboSite) {
 		s.host.add(`cache: {freshness: [{lifetime: 1h, force: true, status: [200, 302], ` +
@@ -70,12 +72,14 @@ var sharingRows = []struct {
 	{header: []string{"Content-Type", "image/png", "Content-Disposition", "attachment"}},
 	{header: []string{"Content-Type", "image/png", "Location", "/$variant"}, status: http.StatusFound},
 	{header: []string{"Content-Type", "image/png"}},
+	{header: []string{"Content-Type", "image/png", "Cache-Control", "public"}},
 	{header: []string{"Content-Type", "image/png", "Cache-Control", ""}},
 }
 
 // probeCredentials checks that the response to a credential is shared at once if the origin permits that. Otherwise
 // it depends on the credential, and nobody else may get it.
-func probeCredentials(_ dice, s *comboSite) {
+func probeCredentials(d dice, s *comboSite) {
+	s.addPlainTTLResponses(d, "")
 	for i, row := range sharingRows {
 		for _, name := range []string{"Cookie", "X-Api-Key"} {
 			page := comboResource{path: fmt.Sprintf("/row/%d/%s", i, name), header: row.header, status: row.status}

@@ -50,6 +50,8 @@ type comboDocument struct {
 	stamp  string      // appears in the ETag, and in every 300 bytes of the body
 	header http.Header // used only if the origin is a server
 	body   string
+	// recipients are the markers of the credentials with which the origin has sent it; see recordRecipient.
+	recipients []string
 }
 
 func (d *comboDocument) requiredRights() rights {
@@ -228,6 +230,7 @@ func (o *comboOracle) checkResponse(v *comboVisit, got *comboResponse) {
 	check(checkIsolation, v.checkRenewalCookie(got, head))
 	for _, doc := range docs {
 		check(checkIsolation, v.checkStaysPrivate(got, doc))
+		check(checkSharing, o.checkSharing(v, doc))
 		if v.mustBeRefused || !v.visitor.rights.include(doc.requiredRights()) {
 			check(checkAccess, "received "+doc.String())
 		}

@@ -189,6 +189,7 @@ func (s *comboSite) send(w http.ResponseWriter, r *http.Request, got *comboReque
 		variant = resource.reads(got)
 	}
 	doc := s.round.oracle.document(s, resource, variant)
+	s.round.oracle.recordRecipient(doc, got)
 	for name, values := range doc.header {
 		w.Header()[name] = slices.Clone(values)
 	}

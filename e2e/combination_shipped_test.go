@@ -34,9 +34,9 @@ var revalidatingExamples = []string{"package-mirror", "registry", "updates"}
 
 func shippedConfigSites(r *comboRound) (all []fixedConfigSite) {
 	add := func(name, text string) {
-		all = append(all, fixedConfigSite{"shipped-" + name, onApplication, func(_ dice, s *comboSite) {
+		all = append(all, fixedConfigSite{"shipped-" + name, onApplication, func(d dice, s *comboSite) {
 			s.useConfig(text)
-			s.addApplication(name)
+			s.addApplication(d, name)
 		}})
 	}
 	dir := r.t.TempDir()
@@ -112,7 +112,7 @@ func (s *comboSite) addPullZoneFiles() {
 }
 
 // addApplication adds the kinds of personal page that applications often fail to mark as private.
-func (s *comboSite) addApplication(example string) {
+func (s *comboSite) addApplication(d dice, example string) {
 	if example == "package-files" { // a bucket has no sessions
 		s.probe(comboResource{path: "/font", reads: readsHeader("Origin"), header: bothValidatorHeaders}, memberA.with("Origin", "https://app.test"), guestC)
 		return
@@ -128,6 +128,7 @@ func (s *comboSite) addApplication(example string) {
 	if example == "single-page-app" {
 		folder = "/api"
 	}
+	s.addPlainTTLResponses(d, folder)
 	a, b := memberA.with("Cookie", cookie), memberB.with("Cookie", cookie)
 	for path, header := range map[string][]string{
 		"/account": append([]string{"Content-Type", "text/html"}, etagOnlyHeaders...),
