@@ -44,8 +44,10 @@ type decoder struct {
 	omittedWarnings                      int     // warnings beyond problemsMax
 	valueCount                           int
 	// fieldCache caches fieldsOf: a large file has the same blocks thousands of times.
-	fieldCache map[reflect.Type]map[string][]int
-	aborted    bool // decoding cannot continue
+	fieldCache    map[reflect.Type]map[string][]int
+	usesStandIns  bool // see LoadWithoutSecrets
+	lacksVariable bool // only with usesStandIns
+	aborted       bool // decoding cannot continue
 
 	keys               []string // of the blocks around the current value
 	decoded            map[nodeUse]decodedNode

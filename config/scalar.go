@@ -28,8 +28,18 @@ func (d *decoder) decodeScalar(n *yaml.Node, line int, path string, out reflect.
 		d.warn(path, "the typographic quotes around this value were removed: use straight quotes")
 		text = inner
 	}
+	written := text
 	text, secrets, err := expandVariables(text, d.env)
 	d.addSecretValues(secrets...)
+	if err != nil && d.usesStandIns {
+		if !strings.HasPrefix(path, "hosts[") && !strings.HasPrefix(path, "include[") {
+			d.lacksVariable = true
+			return
+		}
+		if value, ok := d.standIn(path, written); ok {
+			text, err = value, nil
+		}
+	}
 	if err != nil {
 		d.causes = append(d.causes, err)
 		d.decodeError(line, path, "%s", err)

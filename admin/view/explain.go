@@ -99,6 +99,14 @@ type NodeExplanation struct {
 	URL    string `json:"url,omitempty"`
 	Route  string `json:"route,omitempty"`
 	Origin string `json:"origin,omitempty"`
+	// Status is set if edge responds itself, and Location if that response is a redirect.
+	Status   int    `json:"status,omitempty"`
+	Location string `json:"location,omitempty"`
+	// Target is the path and query that Origin is asked for. Bypass is set if a setting or measure bypasses the cache.
+	Target string `json:"target,omitempty"`
+	Bypass bool   `json:"bypass,omitempty"`
+	// Requires lists the credentials that were not checked. Only the explanation of a file has it.
+	Requires []string `json:"requires,omitempty"`
 	// Rules lists the matching route and rules, each with its position in the configuration.
 	Rules []string `json:"rules,omitempty"`
 	// Note points to a copy that a slightly different request would get, or to the cause of a redirect loop.

@@ -21,6 +21,7 @@ type explainCmd struct {
 	Header    []string `short:"H" sep:"none" placeholder:"NAME:VALUE" help:"Request header, for variants, cookies and rules; may be repeated."`
 	Method    string   `short:"X" default:"GET" help:"Request method."`
 	Client    string   `placeholder:"ADDRESS" help:"The client's address, for rules and access lists."`
+	Config    string   `placeholder:"FILE" help:"Ask no node, but explain what this configuration file would do with an empty cache."`
 	JSON      bool     `name:"json" help:"Print the response as JSON."`
 }
 
@@ -28,10 +29,13 @@ type explainCmd struct {
 func (c *explainCmd) Help() string {
 	return `Shows the route, the cache key, the source of the TTL, the stale windows, recent purges, and what each node has stored. Nothing is fetched or changed.
 
+With --config it needs no node, network or secret. Passwords, signatures and logins are then named, and assumed to be right.
+
 Examples:
 
   edge explain www.example.com/products/lamp
-  edge explain www.example.com/ -H 'Accept-Encoding: gzip, br' -H 'Cookie: lang=de'`
+  edge explain www.example.com/ -H 'Accept-Encoding: gzip, br' -H 'Cookie: lang=de'
+  edge explain --config new.yaml https://www.example.com/old/page`
 }
 
 // Run prints the explanation.
@@ -64,6 +68,9 @@ func (c *explainCmd) Run() error {
 const browserEncodings = "Accept-Encoding: gzip, deflate, br, zstd"
 
 func (c *explainCmd) explain(q view.ExplainQuery) (*view.Explanation, error) {
+	if c.Config != "" {
+		return explainFile(c.Config, q)
+	}
 	body, _ := json.Marshal(q) // cannot fail for this type
 	e := new(view.Explanation)
 	return e, c.callWith(nodeRequest{method: http.MethodPost, path: "/v1/explain", body: body, timeout: requestTimeout}, e)
@@ -84,7 +91,11 @@ func printExplanation(stdout io.Writer, e *view.Explanation) {
 	for _, rule := range s.Rules {
 		w.printField("matches", rule)
 	}
+	w.printField("requires", strings.Join(s.Requires, ", "))
 	w.printField("origin", s.Origin)
+	if !strings.HasSuffix(s.URL, s.Target) {
+		w.printField("asked for", s.Target)
+	}
 	w.printField("key", strings.Join(s.Key, "  "))
 	if len(s.Vary) > 0 {
 		w.printField("varies by", fmt.Sprintf("%s (%s on %s; select one with -H)", strings.Join(s.Vary, ", "), pluralize(int64(s.Variants), "variant"), s.Node))

@@ -2,17 +2,27 @@ package gate
 
 import (
 	"crypto/tls"
+	"log/slog"
 
 	"edgecdn/cache"
 	"edgecdn/request/access"
 	"edgecdn/request/message"
 )
 
+// NewForPreviews returns a Gate that serves no request, and so opens nothing. It needs only the hooks for routing.
+func NewForPreviews(hooks Hooks, limits Limits) *Gate {
+	g := &Gate{hooks: hooks, log: slog.New(slog.DiscardHandler)}
+	g.limits.Store(new(limits.WithDefaults()))
+	return g
+}
+
 // Preview runs Decide on a synthetic request, to explain how it would be served. Nothing is counted,
 // logged or looked up, and no rate limit is consumed. Checks that need a connection or may block are
 // assumed to pass. If the result's Status is 0, its Request is the one that the cache would receive.
-func (g *Gate) Preview(r *message.Request) *Exchange {
-	checker := access.New()
+func (g *Gate) Preview(r *message.Request) *Exchange { return g.PreviewWith(access.New(), r) }
+
+// PreviewWith is like Preview, with checker for the access checks. No other request may use checker.
+func (g *Gate) PreviewWith(checker *access.Access, r *message.Request) *Exchange {
 	dry := &Gate{hooks: g.hooks, log: g.log}
 	dry.limits.Store(g.Limits())
 	dry.hooks.Access, dry.hooks.Credentials = checker.Check, checker

@@ -1,0 +1,213 @@
+package node
+
+// offline.go answers questions about a configuration that no node runs. It connects the node's own gate, cache and
+// proxy to an imagined origin, so it has no rules of its own.
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/http"
+	"net/netip"
+	"os"
+	"slices"
+	"time"
+
+	"edgecdn/admin/view"
+	"edgecdn/cache"
+	"edgecdn/cache/dictionary"
+	"edgecdn/cache/store"
+	"edgecdn/config"
+	"edgecdn/dnsgeo/geo"
+	"edgecdn/internal/sitefile"
+	"edgecdn/origin"
+	"edgecdn/origin/proxy"
+	"edgecdn/publish"
+	"edgecdn/request/access"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
+	"edgecdn/server/gate"
+)
+
+// imaginedFillTimeout limits the wait until the imagined response is stored.
+const imaginedFillTimeout = time.Minute
+
+// Offline is a node with an empty cache, and without sockets or a data directory. It is not safe for concurrent use.
+type Offline struct {
+	config  *config.Config
+	table   *route.Table
+	gate    *gate.Gate
+	view    *view.View        // it has recorded no request
+	skipped route.Credentials // the checks that the latest preview has skipped
+}
+
+// NewOffline compiles cfg, which it may change. A file that cannot be used counts as empty.
+func NewOffline(cfg *config.Config) (*Offline, error) {
+	forgetMissingBodies(cfg.Hosts)
+	table, err := route.LoadTable(cfg.Hosts, nil, sitefile.Fault.IsUnreadable)
+	if err != nil {
+		return nil, err
+	}
+	table.SetLayouts(origin.Layouts(cfg.Origins))
+	o := &Offline{config: cfg, table: table, view: view.New(view.Config{})}
+	hooks := gate.Hooks{
+		Match: table.Match, AddressPurge: table.AddressPurgeRoute, Secrets: table.Secrets, MayPurge: table.MayPurge,
+		Node: cfg.Node, Country: builtinCountry,
+	}
+	o.gate = gate.NewForPreviews(hooks, cfg.Server.Limits)
+	o.gate.SetAffinityCookies(cfg.Server.AffinityCookies)
+	return o, nil
+}
+
+// forgetMissingBodies keeps the status of a fixed response whose file only the node has.
+func forgetMissingBodies(hosts []route.Host) {
+	for i := range hosts {
+		for k := range hosts[i].Rules {
+			respond := hosts[i].Rules[k].Respond
+			if respond == nil || respond.File == "" {
+				continue
+			}
+			if _, err := os.ReadFile(respond.File); err != nil {
+				respond.File = ""
+			}
+		}
+	}
+}
+
+func builtinCountry(client netip.Addr) string {
+	if !client.IsValid() || client.IsLoopback() || client.IsPrivate() {
+		return ""
+	}
+	return geo.BuiltinCountry(client)
+}
+
+// Preview implements previewer. It assumes that the request's credentials are right.
+func (o *Offline) Preview(r *message.Request) *gate.Exchange {
+	o.skipped = route.Credentials{}
+	return o.gate.PreviewWith(access.NewTrusting(&o.skipped), r)
+}
+
+// Addresses implements previewer. Only the ports matter.
+func (o *Offline) Addresses() (plain, secure []string) {
+	onAnyAddress := func(listeners []string) (addresses []string) {
+		for _, listener := range listeners {
+			_, port, _ := net.SplitHostPort(listener) // other kinds of listener have no port
+			addresses = append(addresses, "0.0.0.0:"+port)
+		}
+		return addresses
+	}
+	return onAnyAddress(o.config.Server.HTTP), onAnyAddress(o.config.Server.HTTPS)
+}
+
+// Explain describes how the first request of its kind would be handled.
+func (o *Offline) Explain(q view.ExplainQuery) (view.NodeExplanation, error) {
+	result, err := o.try(q, nil)
+	return result.NodeExplanation, err
+}
+
+// A trial is what has happened to one request.
+type trial struct {
+	view.NodeExplanation
+	request *message.Request
+	// ttl is how long the imagined response would be served from the cache to the same request.
+	ttl time.Duration
+	// whyNoTTL is the reason for a ttl of 0.
+	whyNoTTL string
+}
+
+// try explains a request. Unless given is nil, it also serves the request from an origin that sends those headers.
+func (o *Offline) try(q view.ExplainQuery, given []message.Field) (t trial, err error) {
+	parsed, err := q.Parse()
+	if err != nil {
+		return t, err
+	}
+	if parsed.Scheme == "" && len(o.config.Server.HTTP)+len(o.config.Server.HTTPS) == 0 {
+		parsed.Scheme = "https"
+	}
+	memory, err := store.Open(store.Config{
+		Memory: store.MemoryConfig{Bytes: store.MemoryBytesMin}, Disk: []store.DiskConfig{}, Prepare: cache.Prepare,
+	}, nil)
+	if err != nil {
+		return t, err
+	}
+	defer func() { err = errors.Join(err, memory.Close()) }()
+	ex := explainer{config: o.config, server: o, cache: o.newCache(memory, given), view: o.view}
+	defer ex.cache.Close()
+	t.NodeExplanation = ex.explainRequest(parsed)
+	t.Node = o.config.Node
+	t.request = &ex.preview(parsed).Request
+	t.Requires = o.requirements(t.request)
+	if given == nil || t.Status != 0 {
+		return t, nil
+	}
+	served := &ex.preview(parsed).Request
+	if err := serveOnce(ex.cache, served); err != nil {
+		return t, err
+	}
+	if next := ex.explainRequest(parsed); next.Hit {
+		t.ttl = time.Duration(next.Copy.Lifetime) * time.Second
+	} else {
+		t.whyNoTTL = next.Why
+	}
+	return t, nil
+}
+
+// requirements lists the credentials that the latest preview, of r, has assumed.
+func (o *Offline) requirements(r *message.Request) (names []string) {
+	if r.Route != nil && r.Route.ClientCA != "" && r.Scheme == "https" {
+		names = append(names, config.RequiresCertificate)
+	}
+	if o.skipped.Signature != nil {
+		names = append(names, config.RequiresSignature)
+	}
+	if o.skipped.Passwords != nil {
+		names = append(names, config.RequiresPassword)
+	}
+	if o.skipped.Ask != nil {
+		names = append(names, config.RequiresAsk)
+	}
+	return names
+}
+
+func (o *Offline) newCache(memory cache.Store, given []message.Field) *cache.Cache {
+	isLocal := func(name string) bool {
+		configured, ok := o.config.Origins[name]
+		return !ok || configured.Directory != "" // the only origin that is not configured serves published sites
+	}
+	isReadOnly := func(name string) bool { return isLocal(name) || o.config.Origins[name].S3 != nil }
+	noVersions := func(string) (none publish.KeptVersions, ok bool) { return none, false }
+	return cache.New(cache.Config{
+		Store: memory, Match: o.table.Match, Dictionaries: dictionary.New(noVersions, o.table.Match),
+		Proxy: proxy.New(proxy.Config{Origin: imaginedOrigin(given), Local: isLocal, ReadOnly: isReadOnly}),
+	})
+}
+
+// serveOnce lets c serve r, and waits until it has stored what it fetched.
+func serveOnce(c *cache.Cache, r *message.Request) error {
+	ctx, cancel := context.WithTimeout(message.NewContext(context.Background(), r), imaginedFillTimeout)
+	defer cancel()
+	request := &http.Request{Method: r.Method, Host: r.Authority, Header: http.Header{}, Body: http.NoBody}
+	c.ServeHTTP(discardingWriter{}, request.WithContext(ctx))
+	for c.Stats().Fills.Load() > 0 && ctx.Err() == nil {
+		<-time.After(100 * time.Microsecond)
+	}
+	return ctx.Err()
+}
+
+// An imaginedOrigin answers every request with 200, these headers and an empty body.
+type imaginedOrigin []message.Field
+
+// Forward implements proxy.Origin.
+func (fields imaginedOrigin) Forward(r message.OriginRequest) (*http.Response, []message.Field, error) {
+	r.DropScratch()
+	resp := &http.Response{StatusCode: http.StatusOK, ProtoMajor: 1, ProtoMinor: 1, Body: http.NoBody}
+	return resp, append(slices.Clone(fields), message.Field{Name: "content-length", Value: "0"}), nil
+}
+
+// discardingWriter is a client that ignores its response.
+type discardingWriter http.Header
+
+func (w discardingWriter) Header() http.Header       { return http.Header(w) }
+func (discardingWriter) Write(b []byte) (int, error) { return len(b), nil }
+func (discardingWriter) WriteHeader(int)             {}
+func (discardingWriter) Flush()                      {}
