@@ -144,7 +144,7 @@ func (s *comboScenario) newVisit(visitor *comboVisitor) *comboVisit {
 	case get && !s.pathMayFail && d.withPercentChance(10):
 		v.header.Set("Range", oneOf(d, slices.Sorted(maps.Keys(comboRanges))...))
 	case d.withPercentChance(50):
-		v.header.Set("Accept-Encoding", oneOf(d, "gzip", "zstd", "gzip, br", "gzip, br, zstd"))
+		v.header.Set("Accept-Encoding", oneOf(d, "gzip", "zstd", "br", "gzip, br, zstd"))
 	}
 	if v.dictionary != nil {
 		v.header.Add("Accept-Encoding", "dcz")
