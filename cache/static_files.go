@@ -76,30 +76,30 @@ func (f *fill) expectsStaticFile() bool {
 
 // fetchStaticFile fetches from the origin as a guest. If the guest gets no static file, it sends the visitor's request.
 func (u *upstream) fetchStaticFile(ctx context.Context, conditions []message.Field) (*proxy.Response, error) {
-	c, r := u.cache, u.request
+	r := u.request
 	guest := u.requestAsGuest(nil)
-	c.stats.GuestFetches.Add(1)
+	u.stats.GuestFetches.Add(1)
 	resp, err := u.fetchOriginFor(ctx, guest, conditions)
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return nil, err
 	case err != nil: // the origin has had its retries; if it fails only guests, the next request succeeds
-		c.folders.addException(r, u.url)
+		u.folders.addException(r, u.url)
 		return nil, err
 	case resp.Code == http.StatusNotModified || isStaticFile(guest, resp):
-		c.folders.prove(r)
+		u.folders.prove(r)
 		return resp, nil
 	}
 	_ = resp.Body.Close()
 	u.expectsStaticFile = false
-	c.folders.addException(r, u.url)
+	u.folders.addException(r, u.url)
 	own, err := u.fetchOriginFor(ctx, r, conditions)
 	alike := err == nil && own.Code == resp.Code
 	if !alike || !isMissing(resp.Code) { // every site has broken links
-		c.folders.disprove(r)
+		u.folders.disprove(r)
 	}
 	if !alike && mayCauseBan(resp.Code) {
-		c.guests.countRefusal(r)
+		u.guests.countRefusal(r)
 	}
 	return own, err
 }
