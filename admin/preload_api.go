@@ -30,13 +30,16 @@ type PreloadList struct {
 // preloadReadScopes lists the scopes that allow a token to see preload receipts.
 var preloadReadScopes = []Scope{ScopeRead, ScopePreload}
 
+// ownReceiptScopes also let a token follow the preload that its publish has started.
+var ownReceiptScopes = []Scope{ScopeRead, ScopePreload, ScopePublish}
+
 func (s *Server) preloadEndpoints() []endpoint {
 	write, slots := []Scope{ScopePreload}, make(chan struct{}, preloadBodiesMax)
 	post := func(w http.ResponseWriter, r *http.Request) { s.postPreload(w, r, slots) }
 	return []endpoint{
 		{method: "POST", path: preloadsPath, scopes: write, handle: post},
 		{method: "GET", path: preloadsPath, scopes: preloadReadScopes, handle: s.listPreloads},
-		{method: "GET", path: preloadsPath + "/{id}", scopes: preloadReadScopes, handle: s.withPreload(getPreload)},
+		{method: "GET", path: preloadsPath + "/{id}", scopes: ownReceiptScopes, handle: s.withPreload(getPreload)},
 		{method: "DELETE", path: preloadsPath + "/{id}", scopes: write, handle: s.withPreload(s.cancelPreload)},
 		{method: "GET", path: preloadsPath + "/{id}/events", scopes: preloadReadScopes, handle: s.withPreload(s.watchPreload)},
 	}

@@ -65,7 +65,7 @@ func (s *Server) siteEndpoints() []endpoint {
 	const site = sitesPrefix + "{host}"
 	return []endpoint{
 		{method: "GET", path: "/v1/sites", scopes: []Scope{ScopeRead, ScopePublish, ScopePreviews}, handle: s.listSites},
-		{method: "PUT", path: site, scopes: write, handle: s.withSite(uploads, publish.Publish, publishFiles, "path", "spa", "forget", "without", "timeout")},
+		{method: "PUT", path: site, scopes: write, handle: s.withSite(uploads, publish.Publish, s.publishFiles, "path", "spa", "forget", "without", "timeout")},
 		{method: "DELETE", path: site, scopes: write, handle: s.withSite(changes, publish.Remove, changeSite)},
 		{method: "POST", path: site + "/missing", scopes: write, handle: s.withSite(uploads, publish.Publish, missingFiles)},
 		{method: "POST", path: site + "/files", scopes: write, handle: s.withSite(uploads, publish.Publish, uploadFiles)},
@@ -290,7 +290,7 @@ func uploadFiles(r *http.Request, site *publish.Site, _ publish.Change) (any, er
 }
 
 // publishFiles publishes a version from a JSON list of uploaded files, or from a tar archive.
-func publishFiles(r *http.Request, site *publish.Site, c publish.Change) (_ any, err error) {
+func (s *Server) publishFiles(r *http.Request, site *publish.Site, c publish.Change) (_ any, err error) {
 	var listing publish.Listing
 	if media, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); media == "application/json" {
 		listing.Files, err = readFileList(r)
@@ -307,9 +307,28 @@ func publishFiles(r *http.Request, site *publish.Site, c publish.Change) (_ any,
 		return nil, err
 	}
 	c.Files, c.TopFolder, c.SPA = listing.Files, listing.TopFolder, c.SPA || listing.SPA && c.Path == ""
+	newPaths := site.PathsWithNewContent(c.Files)
 	receipt, err := site.Change(r.Context(), c)
 	receipt.Omitted = listing.Omitted
+	if err == nil && !site.IsPreview() {
+		s.preloadImages(&c, newPaths, &receipt)
+	}
 	return receipt, err
+}
+
+// preloadImages starts converting the images among the paths of a publish, which has succeeded either way.
+func (s *Server) preloadImages(c *publish.Change, paths []string, receipt *publish.Receipt) {
+	preloader := s.sources.Preloader()
+	if preloader == nil {
+		return
+	}
+	job, err := preloader.StartImages(c.Host, paths, c.Actor)
+	if err != nil {
+		note := "; images are converted only when they are requested: " + err.Error()
+		receipt.Note = strings.TrimPrefix(receipt.Note+note, "; ")
+	} else if job != nil {
+		receipt.ImagePreload = job.Receipt().ID
+	}
 }
 
 func changeSite(r *http.Request, site *publish.Site, c publish.Change) (any, error) {

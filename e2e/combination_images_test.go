@@ -12,7 +12,7 @@ import (
 	"edgecdn/internal/picture"
 )
 
-const comboImageSettings = `cache: {images: {formats: [webp], widths: [32]}}`
+const comboImageSettings = `cache: {images: {formats: [webp], widths: [32], height: true}}`
 
 var jpegHeader = []string{"Content-Type", "image/jpeg"}
 
@@ -30,7 +30,7 @@ func addImages(_ dice, s *comboSite) {
 	askForCopy := func(d dice, v *comboVisit) {
 		v.header.Set("Accept", oneOf(d, acceptsWebP, acceptsWebP, "*/*"))
 		if d.withPercentChance(50) {
-			v.addQuery("w=20")
+			v.addQuery(oneOf(d, "w=20", "w=20&h=99"))
 		}
 	}
 	s.serve(comboResource{path: "/photos/lamp.jpg", header: jpegHeader, isImage: true, prepareRequest: askForCopy})

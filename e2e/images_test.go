@@ -73,6 +73,14 @@ func (c *client) awaitWebP(t *testing.T, target string, fields ...string) (a ful
 	return a
 }
 
+// getImageOf requests an image of a host once, as a page does.
+func (c *client) getImageOf(t *testing.T, host, target string) fullResponse {
+	req := c.request(t, "GET", target, nil)
+	req.Host = host
+	req.Header.Set("Accept", acceptsWebP)
+	return c.do(t, req)
+}
+
 func TestImagesAreConverted(t *testing.T) {
 	t.Parallel()
 	original := photo(1)
@@ -114,9 +122,11 @@ func TestImagesAreConverted(t *testing.T) {
 	}
 
 	n.publish(t, 0, siteDir(t, "site/a.jpg", original, "index.html", "one"))
-	c.awaitWebP(t, "/site/a.jpg?w=320")
-	n.publish(t, 0, siteDir(t, "site/a.jpg", original, "index.html", "two"))
-	if c.get(t, "/site/a.jpg?w=320", "Accept", acceptsWebP).body != small {
+	if c.getImageOf(t, "www.example.com", "/site/a.jpg?w=320").body != small {
+		t.Error("the first visitor of a published image has not got its copy")
+	}
+	wantAll(t, n.publish(t, 0, siteDir(t, "site/a.jpg", original, "site/b.jpg", photo(2))), `IMAGE COPIES\n.* 1 of 1 .* 5 of 5\n`)
+	if c.getImageOf(t, "www.example.com", "/site/a.jpg?w=320").body != small {
 		t.Error("the copy of a published image has not outlasted a publish")
 	}
 
@@ -127,7 +137,8 @@ func TestImagesAreConverted(t *testing.T) {
 			t.Error(f.Name, "was changed")
 		}
 	}
-	awaitMetric(t, n, float64(len(imagestest.UnfitFiles())), "edge_images_total", "result", "unfit")
+	const widthsOfGuide = 4
+	awaitMetric(t, n, float64(widthsOfGuide*len(imagestest.UnfitFiles())), "edge_images_total", "result", "unfit")
 
 	if metricSum(t, n, "edge_images_cpu_seconds_total") == 0 {
 		t.Error("the worker's CPU time was not counted")

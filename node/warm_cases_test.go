@@ -146,6 +146,10 @@ var warmCases = []warmCase{
 	},
 	{key: "host.cache.images.formats", after: "cache: {images: {formats: [webp]}}", effect: isNotObserved},
 	{key: "host.cache.images.widths", after: "cache: {images: {widths: [320]}}", request: "GET /a.jpg?w=1", effect: refetches},
+	{
+		key: "host.cache.images.height", request: "GET /a.jpg?h=1", effect: refetches,
+		before: "cache: {images: {widths: [320]}}", after: "cache: {images: {widths: [320], height: true}}",
+	},
 	{key: "host.cache.compress.dictionary", after: "cache: {compress: {dictionary: true}}", effect: isNotObserved},
 
 	{key: "host.routes.response.set", after: "routes: [{path: /page, response: {set: {X-New: 1}}}]"},

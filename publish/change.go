@@ -84,6 +84,8 @@ type Receipt struct {
 	Note      string       `json:"note,omitempty"`
 	// Expires is when a preview is deleted. It is zero for other sites.
 	Expires time.Time `json:"expires,omitzero"`
+	// ImagePreload is the ID of the preload that converts the new images, if the API has started one.
+	ImagePreload string `json:"image_preload,omitempty"`
 	Omitted
 	rules.Report
 }

@@ -91,3 +91,20 @@ func (k KeptVersions) Read(f File) ([]byte, error) {
 	}
 	return content, nil
 }
+
+// PathsWithNewContent returns the paths of those files whose bytes the live version has under no path.
+func (s *Site) PathsWithNewContent(files []File) (paths []string) {
+	known := map[Hash]bool{}
+	v := s.currentState.Load()
+	if live := v.manifests[v.liveID()]; live != nil {
+		for _, f := range live.Files {
+			known[f.Hash] = true
+		}
+	}
+	for _, f := range files {
+		if !known[f.Hash] {
+			paths = append(paths, f.Path)
+		}
+	}
+	return paths
+}

@@ -1,8 +1,9 @@
 package cachekey
 
-// width.go finds the width that a request asks of an image. All widths share one key and one fetch.
+// width.go finds the width and height that a request asks of an image. All sizes share one key and one fetch.
 
 import (
+	"slices"
 	"strings"
 
 	"edgecdn/internal/target"
@@ -10,15 +11,22 @@ import (
 	"edgecdn/request/route"
 )
 
-// takesWidth reports whether the parameters w and width are edge's. In a link that the origin has signed they are the
-// origin's, because the signature may cover them.
-func takesWidth(rt *route.Route, path, query string) bool {
-	if query == "" || !rt.HasImageWidths() || !route.IsImagePath(target.Canonical(path)) {
+// imageServerParameters show that the origin sizes an image itself: they choose a shape, or sign the query.
+var imageServerParameters = []string{
+	"h", "height", "ar", "dpr", "fit", "crop", "rect", "resize", "mode", "rmode", "rxy", "s", "hmac",
+}
+
+// takesBounds reports whether the parameters for an image's width, and perhaps its height, are edge's. They are the
+// origin's if it has signed the link or crops the image, because it needs them all.
+func takesBounds(rt *route.Route, path, query string) bool {
+	if !rt.HasImageWidths() || !route.IsImagePath(target.Canonical(path)) {
 		return false
 	}
 	for parameter := range strings.SplitSeq(query, "&") {
-		name, _, _ := strings.Cut(parameter, "=")
-		if isLinkParameter(target.Canonical(name)) && rt.KeepsParameter(name) {
+		raw, _, _ := strings.Cut(parameter, "=")
+		name := target.Canonical(raw)
+		isOrigins := isLinkParameter(name) || (slices.Contains(imageServerParameters, name) && !rt.IsImageBound(name))
+		if isOrigins && rt.KeepsParameter(raw) {
 			return false
 		}
 	}
@@ -27,40 +35,58 @@ func takesWidth(rt *route.Route, path, query string) bool {
 
 // appendQuery appends the parameters that are in the key.
 func appendQuery(b []byte, rt *route.Route, path, query string) []byte {
-	if takesWidth(rt, path, query) {
-		return rt.AppendQueryWithoutWidth(b, query)
+	if query != "" && takesBounds(rt, path, query) {
+		return rt.AppendQueryWithoutBounds(b, query)
 	}
 	return rt.AppendQuery(b, query)
 }
 
-// ImageWidth returns the first valid width that r asks for, or 0.
-func ImageWidth(r *message.Request) int {
-	path, query := message.SplitTarget(r.Target)
-	if !takesWidth(r.Route, path, query) {
-		return 0
+// TakesImageBounds reports whether r's URL with a width would name a copy of the same original.
+func TakesImageBounds(r *message.Request) bool { return takesBounds(r.Route, r.Path(), r.Query()) }
+
+// ImageBounds returns the first valid width and height that r asks of edge.
+func ImageBounds(r *message.Request) route.ImageBounds {
+	if r.Query() == "" || !TakesImageBounds(r) {
+		return route.ImageBounds{}
 	}
-	for parameter := range strings.SplitSeq(target.Canonical(query), "&") {
+	return parseBounds(r)
+}
+
+// LeavesWidthToOrigin reports whether r asks for a width that edge would apply, were it not for the rest of the query.
+func LeavesWidthToOrigin(r *message.Request) bool {
+	return takesBounds(r.Route, r.Path(), "") && !TakesImageBounds(r) && parseBounds(r).Width > 0
+}
+
+func parseBounds(r *message.Request) (bounds route.ImageBounds) {
+	for parameter := range strings.SplitSeq(target.Canonical(r.Query()), "&") {
 		name, value, _ := strings.Cut(parameter, "=")
-		if width := parseWidth(value); width > 0 && route.IsWidthParameter(name) {
-			return width
+		if !r.Route.IsImageBound(name) {
+			continue
+		}
+		side := &bounds.Height
+		if route.IsWidthParameter(name) {
+			side = &bounds.Width
+		}
+		if *side == 0 {
+			*side = parseSide(value)
 		}
 	}
-	return 0
+	return bounds
 }
 
-// LoginAllowsDroppingWidth reports whether r asks for a width, which is all that the origin would miss in a shared
+// LoginAllowsDroppingWidth reports whether r asks for a size, which is all that the origin would miss in a shared
 // fetch, and has a Basic or Bearer login. Other logins may cover the query, as Digest does.
 func LoginAllowsDroppingWidth(r *message.Request) bool {
-	return ImageWidth(r) > 0 && (hasLogin(r, "basic") || hasLogin(r, "bearer")) && !SharedFetchMayDiffer(r)
+	return ImageBounds(r).Shrinks() && (hasLogin(r, "basic") || hasLogin(r, "bearer")) && !SharedFetchMayDiffer(r)
 }
 
-// parseWidth returns 0 unless text has only digits. Unlike strconv, it never allocates.
-func parseWidth(text string) (width int) {
+// parseSide returns 0 unless text has only digits. Unlike strconv, it never allocates.
+func parseSide(text string) (pixels int) {
 	for i := range len(text) {
 		if text[i] < '0' || text[i] > '9' {
 			return 0
 		}
-		width = min(10*width+int(text[i]-'0'), route.ImageSideMax)
+		pixels = min(10*pixels+int(text[i]-'0'), route.ImageSideMax)
 	}
-	return width
+	return pixels
 }

@@ -23,7 +23,7 @@ func TestRecentJobs(t *testing.T) {
 		{b, RetrySeconds + 1, true}, {a, RetrySeconds + 1, true}, {a + 1, RetrySeconds + 1, true},
 		{a, 1 << 30, true}, {a, 1 << 30, false},
 	} {
-		if got := m.add(step.hash, second(step.at)); got != step.want {
+		if got := m.add(step.hash, second(step.at)) == firstDemand; got != step.want {
 			t.Error("step", i, got)
 		}
 	}
@@ -68,7 +68,7 @@ func TestClosedQueueRunsNothing(t *testing.T) {
 	q.Add(Job{}, 1<<62, 0)
 	<-started
 	q.Close()
-	if q.Add(Job{}, 1<<63, 0); ran != 1 || q.workerCount != 0 || q.jobs != nil {
-		t.Errorf("%d jobs ran, %d workers, waiting %v", ran, q.workerCount, q.jobs)
+	if q.Add(Job{}, 1<<63, 0); ran != 1 || q.workerCount != 0 || len(q.waiting) > 0 {
+		t.Errorf("%d jobs ran, %d workers, waiting %v", ran, q.workerCount, q.waiting)
 	}
 }

@@ -22,7 +22,7 @@ func TestQueueIsDividedAmongHosts(t *testing.T) {
 			hash++
 			return added
 		}
-		flood, other := fill("a.test")-cap(q.workerSlots), fill("b.test")
+		flood, other := fill("a.test")-q.workersMax, fill("b.test")
 		if flood != 228 || other < 20 {
 			t.Errorf("the hosts have %d and %d waiting jobs, want 8/9 of %d and most of the rest", flood, other, QueueMax)
 		}

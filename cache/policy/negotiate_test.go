@@ -21,7 +21,7 @@ func negotiated(text string, p *policy.Response, size int64) (*policy.Conditions
 }
 
 func compressible(text string) *policy.Response {
-	return received(compressing, 200, text).FullResponse(compressing, 200, -1, false)
+	return received(compressing, 200, text).FullResponse(&message.Request{Route: compressing}, 200, -1, false)
 }
 
 func TestAnotherNodeContinuesItsSlicesOfACompressedBody(t *testing.T) {
@@ -38,7 +38,7 @@ func TestAnotherNodeContinuesItsSlicesOfACompressedBody(t *testing.T) {
 func TestWhichResponsesAreCompressed(t *testing.T) {
 	least := compressing.CompressBytesMin
 	for size, want := range map[int64]bool{-1: true, 0: false, least - 1: false, least: true, compress.BodyMax: true, compress.BodyMax + 1: false} {
-		check(t, received(compressing, 200, page).FullResponse(compressing, 200, size, false).Negotiable(), want, "%d bytes with a length", size)
+		check(t, received(compressing, 200, page).FullResponse(&message.Request{Route: compressing}, 200, size, false).Negotiable(), want, "%d bytes with a length", size)
 		c, a := negotiated("accept-encoding: gzip", compressible(page), size)
 		check(t, c.WantsCopy(a), want, "%d bytes without a length", size)
 	}
@@ -47,8 +47,8 @@ func TestWhichResponsesAreCompressed(t *testing.T) {
 		"an unknown coding":      compressible(page + "content-encoding: other"),
 		"no-transform":           compressible(page + "cc: no-transform|cdn-cache-control: max-age=5"),
 		"gzip with no-transform": compressible(page + "content-encoding: gzip|cc: no-transform"),
-		"a 404":                  received(compressing, 404, page).FullResponse(compressing, 404, -1, false),
-		"trailers":               received(compressing, 200, page).FullResponse(compressing, 200, -1, true),
+		"a 404":                  received(compressing, 404, page).FullResponse(&message.Request{Route: compressing}, 404, -1, false),
+		"trailers":               received(compressing, 200, page).FullResponse(&message.Request{Route: compressing}, 200, -1, true),
 	} {
 		check(t, p.Negotiable() || p.Salt() != "", false, "%s may be recoded", name)
 		c, a := negotiated("accept-encoding: gzip", p, -1)

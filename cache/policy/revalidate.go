@@ -107,7 +107,7 @@ func (p *Response) Updated(r *message.Request, update Received, marker *Response
 	}
 	next := update.Response(rt)
 	next.trailers, next.isManifest, next.slicedSize, next.salt = p.trailers, p.isManifest, p.slicedSize, p.salt
-	next.updateImageSalt(rt)
+	next.updateImageSalt(r)
 	next.precomputeFields()
 	return next
 }

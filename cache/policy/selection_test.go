@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"edgecdn/request/message"
+
 	"edgecdn/cache/policy"
 )
 
@@ -99,7 +101,7 @@ func TestRangesOfOriginRequests(t *testing.T) {
 
 func TestErrorPageReplacesOnlyAnErrorStatus(t *testing.T) {
 	for status, want := range map[int]int{399: 399, 400: 200} {
-		check(t, received(plain, status, "").FullResponse(plain, 200, 1, false).Status(), want, "stored status of a %d", status)
+		check(t, received(plain, status, "").FullResponse(&message.Request{Route: plain}, 200, 1, false).Status(), want, "stored status of a %d", status)
 	}
 }
 

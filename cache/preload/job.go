@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"edgecdn/cache"
 	"edgecdn/internal/authority"
 	"edgecdn/request/access/signedurl"
 	"edgecdn/request/message"
@@ -57,6 +58,8 @@ type Site struct {
 	Failed int    `json:"failed"`
 	Bytes  int64  `json:"bytes"`
 	Error  string `json:"error,omitempty"` // why the site stopped early
+
+	ImageCopies cache.ImageCopies `json:"image_copies,omitzero"` // on all nodes together
 }
 
 // Failure is a URL that was not preloaded, or a node that was left out.

@@ -117,8 +117,17 @@ func (s *siteRun) loadOnce(ctx context.Context, url string) (worst cache.Preload
 		return cache.Preloaded{Failure: err.Error()}, ""
 	}
 	worst = cache.Preloaded{Failure: errNoNode.Error(), Retry: true}
-	for i, node := range s.targetNodes(s.preloader.cfg.Owner(s.site.Name, r)) {
-		if result := s.preloader.loadOnNode(ctx, node, t, s.addBytes); i == 0 || worst.Failure == "" && !result.Cached {
+	owner := s.preloader.cfg.Owner(s.site.Name, r)
+	if namesImage(r.Route, r.Path()) {
+		owner = "" // each node makes its own copies
+	}
+	for i, node := range s.targetNodes(owner) {
+		result := s.preloader.loadOnNode(ctx, node, t, s.addBytes)
+		s.update(func() {
+			s.site.ImageCopies.Stored += result.ImageCopies.Stored
+			s.site.ImageCopies.Missing += result.ImageCopies.Missing
+		})
+		if i == 0 || (worst.Failure == "" && !result.Cached) {
 			worst, worstNode = result, node
 		}
 	}

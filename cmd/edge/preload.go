@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -81,7 +82,7 @@ func (c *preloadCmd) run() error {
 	if err := resp.decode(&receipt); err != nil {
 		return err
 	}
-	if err := c.followProgress(interrupted, &receipt); err != nil {
+	if err := c.followPreload(interrupted, &receipt, time.Time{}); err != nil {
 		return fmt.Errorf("%w; run the preload again", err)
 	}
 	if c.JSON {
@@ -132,10 +133,11 @@ func (c *preloadCmd) body(stdin io.Reader) ([]byte, error) {
 	return json.Marshal(q)
 }
 
-// followProgress updates the receipt and shows the progress until the job has ended.
-func (c *preloadCmd) followProgress(interrupted context.Context, receipt *preload.Receipt) error {
+// followPreload updates the receipt and shows the progress until the job has ended, or until the deadline if that is
+// not zero. An interruption cancels the job.
+func (c *nodeFlags) followPreload(interrupted context.Context, receipt *preload.Receipt, deadline time.Time) error {
 	terminal, logged := node.IsTerminal(os.Stderr), time.Now()
-	for !receipt.Ended() {
+	for !receipt.Ended() && (deadline.IsZero() || time.Now().Before(deadline)) {
 		if terminal || time.Since(logged) >= preloadLogInterval {
 			fmt.Fprint(os.Stderr, preloadTable(receipt))
 			logged = time.Now()
@@ -159,9 +161,21 @@ func (c *preloadCmd) followProgress(interrupted context.Context, receipt *preloa
 func preloadTable(r *preload.Receipt) string {
 	var b strings.Builder
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "SITE\tURLS\tSTORED\tALREADY CACHED\tFAILED\tFETCHED")
+	hasImages := slices.ContainsFunc(r.Sites, func(s preload.Site) bool {
+		return s.ImageCopies.Stored+s.ImageCopies.Missing > 0
+	})
+	fmt.Fprint(w, "SITE\tURLS\tSTORED\tALREADY CACHED\tFAILED\tFETCHED")
+	if hasImages {
+		fmt.Fprint(w, "\tIMAGE COPIES")
+	}
+	fmt.Fprintln(w)
 	for _, s := range r.Sites {
-		fmt.Fprintf(w, "%s\t%d of %d\t%d\t%d\t%d\t%s\n", cmp.Or(s.Name, "-"), s.Stored+s.Cached+s.Failed, r.URLs, s.Stored, s.Cached, s.Failed, formatBytesSI(s.Bytes))
+		fmt.Fprintf(w, "%s\t%d of %d\t%d\t%d\t%d\t%s",
+			cmp.Or(s.Name, "-"), s.Stored+s.Cached+s.Failed, r.URLs, s.Stored, s.Cached, s.Failed, formatBytesSI(s.Bytes))
+		if hasImages {
+			fmt.Fprintf(w, "\t%d of %d", s.ImageCopies.Stored, s.ImageCopies.Stored+s.ImageCopies.Missing)
+		}
+		fmt.Fprintln(w)
 	}
 	_ = w.Flush() // a strings.Builder cannot fail
 	return b.String()
@@ -179,6 +193,9 @@ func preloadFailures(r *preload.Receipt) string {
 	for _, s := range r.Sites {
 		if s.Error != "" {
 			line("stopped", s.Name, s.Error)
+		}
+		if s.ImageCopies.Missing > 0 {
+			line("image copies are missing", s.Name, "the nodes' logs and edge explain say why")
 		}
 	}
 	for _, f := range r.Failures {

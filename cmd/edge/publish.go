@@ -29,7 +29,7 @@ type publishCmd struct {
 	Path      string        `placeholder:"PATH" help:"Replace only this file or directory of the live version."`
 	SPA       bool          `name:"spa" help:"Serve index.html for unknown paths that have no file extension or that a browser navigates to."`
 	Without   []string      `placeholder:"NODE" help:"Take this node out of DNS instead of waiting for it; may be repeated. Needs the drain scope."`
-	Timeout   time.Duration `default:"2m" help:"How long to wait for all nodes to copy the files."`
+	Timeout   time.Duration `default:"2m" help:"How long to wait for all nodes to copy the files, and then to convert the new images."`
 	List      bool          `help:"List the versions that are kept."`
 	Rollback  bool          `help:"Make the previous version live again."`
 	To        string        `placeholder:"VERSION" help:"With --rollback: make this version live."`
@@ -125,6 +125,9 @@ func (c *publishCmd) run(stdout, stderr io.Writer) error {
 		err = out.Encode(receipt)
 	} else {
 		err = printSiteReceipt(stdout, &receipt)
+	}
+	if receipt.ImagePreload != "" {
+		c.followImages(receipt.ImagePreload, stderr)
 	}
 	if !receipt.Converged {
 		return errors.New("the change is live, but the pending nodes have not confirmed it and may still serve the earlier files")

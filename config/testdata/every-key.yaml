@@ -290,7 +290,7 @@ hosts:
         min_bytes: 2KiB
         passing: false
         dictionary: false
-      images: {formats: [webp], widths: [320, 640], quality: 75}
+      images: {formats: [webp], widths: [320, 640], height: true, width_max: 1920, quality: 75}
     rewrite:
       strip_prefix: /app
       add_prefix: /v2

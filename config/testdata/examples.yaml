@@ -329,6 +329,13 @@ hosts[].cache.images.widths:
   to: Shrink `/a.jpg?w=600` to 640 pixels
   write: {cache: {images: {widths: [320, 640]}}}
   shows: ["GET /a.jpg?w=600 > 200 | Cache-Status: *stored", "GET /a.jpg > 200 | Cache-Status: *hit*"]
+hosts[].cache.images.height:
+  to: Fit `/a.jpg?w=600&h=300` within 640 by 320 pixels
+  write: {cache: {images: {widths: [320, 640], height: true}}}
+  shows: ["GET /a.jpg?w=600&h=300 > 200 | Cache-Status: *stored", "GET /a.jpg > 200 | Cache-Status: *hit*"]
+hosts[].cache.images.width_max:
+  to: Shrink the files of cameras without changing the HTML
+  write: {cache: {images: {formats: [webp], width_max: 1920}}}
 hosts[].cache.images.quality:
   to: Keep more detail
   write: {cache: {images: {formats: [webp], quality: 90}}}

@@ -14,6 +14,7 @@ func hostWithImages(own *Images, ofPath *Images) []Host {
 func TestOnlySwitchingWidthsChangesKeys(t *testing.T) {
 	webP := &Images{Formats: []string{"webp"}}
 	narrow, wide := &Images{Widths: []int{320}}, &Images{Widths: []int{640, 1080}, Quality: 50}
+	tall := &Images{Widths: []int{320}, Height: true}
 	for i, c := range []struct {
 		before, after []Host
 		changes       bool
@@ -25,6 +26,10 @@ func TestOnlySwitchingWidthsChangesKeys(t *testing.T) {
 		{hostWithImages(narrow, nil), hostWithImages(webP, nil), true},
 		{hostWithImages(nil, nil), hostWithImages(nil, narrow), true},
 		{hostWithImages(narrow, nil), hostWithImages(narrow, &Images{}), true},
+		{hostWithImages(nil, nil), hostWithImages(&Images{WidthMax: 1920}, nil), false},
+		{hostWithImages(narrow, nil), hostWithImages(tall, nil), true},
+		{hostWithImages(narrow, nil), hostWithImages(narrow, tall), true},
+		{hostWithImages(tall, nil), hostWithImages(tall, narrow), true},
 	} {
 		after := KeyRulesOf(c.after)
 		if err := after.UpdateSince(KeyRulesOf(c.before), 7); err != nil {
@@ -38,8 +43,10 @@ func TestOnlySwitchingWidthsChangesKeys(t *testing.T) {
 		for _, path := range []string{"/a.jpg", "/x/a.jpg"} {
 			got, _ := saved.Match("a.test", path)
 			want, _ := configured.Match("a.test", path)
-			if got.HasImageWidths() != want.HasImageWidths() {
-				t.Errorf("case %d: the saved rules for %s have widths: %t, want the opposite", i, path, got.HasImageWidths())
+			for _, name := range []string{"w", "h"} {
+				if got.IsImageBound(name) != want.IsImageBound(name) {
+					t.Errorf("case %d: the saved rules for %s take %s: %t, want the opposite", i, path, name, got.IsImageBound(name))
+				}
 			}
 		}
 	}
@@ -54,6 +61,8 @@ func TestInvalidImages(t *testing.T) {
 		"16384 is out of range":                  hostWithImages(&Images{Widths: []int{16384}}, nil),
 		"too many widths (17)":                   hostWithImages(&Images{Widths: make([]int, 17)}, nil),
 		"101 is out of range":                    hostWithImages(&Images{Quality: 101}, nil),
+		"width_max: -1 is out of range":          hostWithImages(&Images{WidthMax: -1}, nil),
+		"has no effect without widths":           hostWithImages(&Images{Height: true}, nil),
 		"cannot be set in a rule":                inRule,
 	} {
 		if _, err := NewTable(hosts); !strings.Contains(fmt.Sprint(err), want) {

@@ -208,7 +208,7 @@ func (p *Policy) checkSentParameters(at string, r reporter) {
 		case !isParameter || isTrue(p.Cache.Bypass):
 		case !key.inKey(name):
 			r.add(at, "sends {%s} to the origin, but cache.key.query drops %q: keep it in the key", placeholder, name)
-		case p.Cache.Images.hasWidths() && IsWidthParameter(name):
+		case slices.Contains(p.Cache.Images.boundParameters(), name):
 			r.add(at, "sends {%s} to the origin, but cache.images.widths drops it from the URLs of images: "+
 				"use a route without widths", placeholder)
 		}

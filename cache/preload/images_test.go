@@ -1,0 +1,71 @@
+package preload
+
+import (
+	"testing"
+
+	"edgecdn/cache"
+	"edgecdn/request/message"
+	"edgecdn/request/route"
+)
+
+// convertImagesBelow makes the fixture's host convert the images of one route.
+func (b *fixture) convertImagesBelow(path string) {
+	images := route.Policy{Cache: route.Cache{Images: &route.Images{Widths: []int{320}}}}
+	table, err := route.NewTable([]route.Host{{
+		Names: []string{"a.test"}, Policy: route.Policy{Origin: "o"}, Routes: []route.Path{{Path: path, Policy: images}},
+	}})
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	b.cfg.Match = table.Match
+}
+
+func TestEveryNodeConvertsAnImage(t *testing.T) {
+	withFixture(t, func(b *fixture) {
+		b.convertImagesBelow("/photos/*")
+		b.cfg.Nodes = func() []Node { return []Node{{Name: "a", Site: "fra", Serving: true, SharesCache: true}} }
+		b.cfg.Owner = func(string, *message.Request) string { return "a node that is not serving" }
+		b.resultFor = func(string) cache.Preloaded {
+			return cache.Preloaded{ImageCopies: cache.ImageCopies{Stored: 2, Missing: 1}}
+		}
+		r := b.runJob(Request{URLs: []string{"https://a.test/photos/a.jpg", "https://a.test/photos/b.png", "https://a.test/c.jpg"}})
+		if got := r.Sites[0]; got.Stored != 2 || got.Failed != 1 || got.ImageCopies != (cache.ImageCopies{Stored: 4, Missing: 2}) {
+			t.Errorf("got %+v, want the two images and their copies on a node that does not own them", got)
+		}
+	})
+}
+
+func TestImagesAreRequestedAsBrowsersDo(t *testing.T) {
+	withFixture(t, func(b *fixture) {
+		b.convertImagesBelow("/photos/*")
+		for _, c := range []struct{ path, given, want string }{
+			{"/photos/a.jpg", acceptDefault, route.PageImageAccept},
+			{"/photos/a.jpg", "image/png", "image/png"},
+			{"/photos/a.css", acceptDefault, acceptDefault},
+			{"/a.jpg", acceptDefault, acceptDefault},
+		} {
+			r, _ := b.newRequest(task{"https://a.test" + c.path, []message.Field{{"accept", c.given}}})
+			if got, _ := r.Field("accept"); got != c.want {
+				t.Errorf("%+v: got %q", c, got)
+			}
+		}
+	})
+}
+
+func TestPublishPreloadsOnlyConvertedImages(t *testing.T) {
+	withFixture(t, func(b *fixture) {
+		b.convertImagesBelow("/photos/*")
+		others := []string{"index.html", "logo.png", "photos/a.css"}
+		if job, err := b.StartImages("a.test", others, "ci"); job != nil || err != nil {
+			t.Fatalf("got %v, %v, want no job", job, err)
+		}
+		job, err := b.StartImages("a.test", append(others, "photos/50% #1?.jpg"), "ci")
+		if err != nil {
+			t.Fatal(err)
+		}
+		<-job.Done()
+		if want := "/photos/50%25%20%231%3F.jpg"; len(b.loadedTargets) != 1 || b.loadedTargets[0] != want {
+			t.Errorf("loaded %q, want %s", b.loadedTargets, want)
+		}
+	})
+}
