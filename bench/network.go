@@ -49,6 +49,7 @@ type networkCase struct {
 	shield           bool          // a second edge runs beside the origin
 	originConfig     string        // extra origin settings, used if cacheNearVisitor is set
 	hostConfig       string        // extra settings of edge's host
+	nodeConfig       string        // extra top-level settings of edge
 	http3            bool          // the visitor uses HTTP/3, but only with edge
 	cachedPaths      []string
 	trials           int // simultaneous visitors, each on a lane of its own

@@ -111,7 +111,7 @@ func (s *suite) startNginxOn(ctx context.Context, host *link.Host, server, port 
 }
 
 func (s *suite) startEdgeOn(ctx context.Context, host *link.Host, site, address string, c *networkCase) error {
-	config, origin := networkEdgeConfig, `url: "http://127.0.0.1:8080"`
+	config, origin := networkEdgeConfig+c.nodeConfig, `url: "http://127.0.0.1:8080"`
 	if c.cacheNearVisitor {
 		origin = `url: "https://` + farOriginAddr + `", insecure: true` + c.originConfig
 	}

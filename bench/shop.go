@@ -45,10 +45,6 @@ func shopPictures() (all []pageImage) {
 }
 
 func measureShop(ctx context.Context, s *suite, t *benchmarkTopic) (*result, error) {
-	chromium, err := s.newBrowser()
-	if err != nil {
-		return nil, err
-	}
 	assets, size, err := writeSamplePage(s.dir+"/www", shopPictures())
 	if err != nil {
 		return nil, err
@@ -56,26 +52,40 @@ func measureShop(ctx context.Context, s *suite, t *benchmarkTopic) (*result, err
 	r := s.newResult(t)
 	r.Text = fmt.Sprintf(shopText, float64(size)/1e6)
 	r.Columns = (&benchmarkTopic{servers: shopServers}).columns()
-	for _, row := range []struct {
-		name    string
-		servers []*server
-		isEmpty bool
-	}{
+	return r, s.addImageRows(ctx, r, site{assets: assets}, []imageRow{
 		{"loaded", shopServers, false},
 		{"loaded, empty cache", []*server{shopServers[0], shopServers[3]}, true},
-	} {
+	})
+}
+
+// imageRow is a row of a table about a page with images.
+type imageRow struct {
+	name    string
+	servers []*server
+	isEmpty bool
+}
+
+// addImageRows loads the page from the servers of each row, in alternating rounds.
+func (s *suite) addImageRows(ctx context.Context, r *result, page site, rows []imageRow) error {
+	chromium, err := s.newBrowser()
+	if err != nil {
+		return err
+	}
+	for _, row := range rows {
 		rounds := map[string][]float64{}
 		for _, srv := range s.runOrder(&benchmarkTopic{servers: row.servers}) {
-			loaded, err := s.loadShop(ctx, chromium, &site{server: srv, assets: assets, isEmpty: row.isEmpty})
+			w := page
+			w.server, w.isEmpty = srv, row.isEmpty
+			loaded, err := s.loadShop(ctx, chromium, &w)
 			if err != nil {
-				return nil, fmt.Errorf("%s, %s: %w", row.name, srv.name, err)
+				return fmt.Errorf("%s, %s: %w", row.name, srv.name, err)
 			}
-			fmt.Printf("shop %s, %s: %.0f\n", row.name, srv.name, loaded)
+			fmt.Printf("%s %s, %s: %.0f\n", r.Topic, row.name, srv.name, loaded)
 			rounds[srv.name] = append(rounds[srv.name], loaded)
 		}
 		r.Rows = append(r.Rows, visitRow(r.Columns, row.name, rounds))
 	}
-	return r, nil
+	return nil
 }
 
 // loadShop starts a site on a new link, and returns the milliseconds until its page is loaded.
@@ -100,7 +110,7 @@ func (s *suite) loadShop(ctx context.Context, chromium *browser, w *site) (loade
 	if err := s.startSite(ctx, w); err != nil {
 		return 0, err
 	}
-	if w.name == viaEdge && !w.isEmpty {
+	if w.name == viaEdge && !w.isEmpty && !w.isPreloaded {
 		if err := w.awaitWebP(ctx); err != nil {
 			return 0, err
 		}

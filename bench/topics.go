@@ -39,6 +39,7 @@ func allBenchmarkTopics(s *suite) []*benchmarkTopic {
 	return []*benchmarkTopic{
 		{name: "visits", title: "A visit to a page", note: visitsNote, customMeasure: measureVisits},
 		{name: "shop", title: "A shop's page with images", customMeasure: measureShop},
+		{name: "gallery", title: "The first visit to a gallery", customMeasure: measureGallery},
 		{name: "workload", title: "A whole node's traffic", customMeasure: measureWorkload},
 		{
 			name: "offload", title: "What a full cache keeps from the origin", note: offloadNote,

@@ -172,8 +172,10 @@ type site struct {
 	protocol int
 	assets   []string
 
-	hostConfig string // further settings of edge's host
-	isEmpty    bool   // the cache is not filled
+	hostConfig  string // further settings of edge's host
+	nodeConfig  string // further top-level settings of edge
+	isEmpty     bool   // the cache is not filled
+	isPreloaded bool   // edge's cache is filled by edge preload, and by no visit
 }
 
 // startSite starts the site's server and fills its cache, unless that must be empty.
@@ -188,7 +190,7 @@ func (s *suite) startSite(ctx context.Context, w *site) (err error) {
 	}
 	switch w.name {
 	case viaEdge, viaEdgeOriginals:
-		settings := &networkCase{http3: w.protocol == 3, hostConfig: w.hostConfig}
+		settings := &networkCase{http3: w.protocol == 3, hostConfig: w.hostConfig, nodeConfig: w.nodeConfig}
 		err = s.startEdgeOn(ctx, far, "cache", link.FarAddress, settings)
 	case viaNginx:
 		err = s.startNginxOn(ctx, far, nginxVisitsServerBlock, "443")
@@ -199,6 +201,9 @@ func (s *suite) startSite(ctx context.Context, w *site) (err error) {
 	}
 	if err != nil || w.isEmpty {
 		return err
+	}
+	if w.isPreloaded && w.name == viaEdge {
+		return s.preload(ctx, w)
 	}
 	w.process = s.processes[len(s.processes)-1]
 	local := newVisitor(ctx, far, nil, link.FarAddress+":443", w.protocol)
