@@ -83,7 +83,7 @@ func visitorRows() []row {
 	passed.paths = []string{respond + "no-store"}
 	stored := passed
 	stored.name = visitorStoredRow
-	stored.paths = []string{respond + "max-age%3D3600"}
+	stored.paths = []string{respond + "public,max-age%3D3600"}
 	stored.uniqueURLs = true
 	return []row{passed, stored}
 }
