@@ -38,18 +38,11 @@ type guestFetch struct {
 	viaOwner  bool     // another node may fetch; it would store the response without checking the likeness
 	// afterSuccess is set if the origin has just served the visitor, so that a failure concerns only guests.
 	afterSuccess bool
-	awaited      bool   // other visitors wait for the response
-	endTrial     func() // nil unless the fetch counts as a possible refusal; see guestLog.beginTrial
+	awaited      bool // other visitors wait for the response
+	hasTurn      bool // see guest_trials.go
 }
 
 func (g *guestFetch) isRevalidation() bool { return g.want == likeness{} }
-
-func (g *guestFetch) end() {
-	if g.endTrial != nil {
-		g.endTrial()
-		g.endTrial = nil
-	}
-}
 
 // accepts reports whether resp is what the visitor got.
 func (g *guestFetch) accepts(resp *proxy.Response) bool {
@@ -93,7 +86,7 @@ func guestRequest(r *message.Request, vary []string) *message.Request {
 }
 
 // startGuestFetch starts a fill for a guest's request, unless one is running or has just ended. It reports false
-// during a pause.
+// during a pause, or if the fetch must wait for its turn.
 func (c *Cache) startGuestFetch(guest *message.Request, fetch guestFetch) bool {
 	if c.retired.Load() || c.guests.isPaused(guest) {
 		return false
@@ -103,9 +96,9 @@ func (c *Cache) startGuestFetch(guest *message.Request, fetch guestFetch) bool {
 		fd.close()
 		return true
 	}
-	if !fetch.isRevalidation() && !fetch.awaited && !c.folders.covers(guest, c.purges.NameHashes(guest).URL) {
-		fetch.endTrial = c.guests.beginTrial(guest)
-		if fetch.endTrial == nil {
+	if !fetch.isRevalidation() && !fetch.awaited {
+		fetch.hasTurn = c.trials.begin(trial{guest, fetch}, c.guests.refusalsLeft(guest))
+		if !fetch.hasTurn {
 			fd.close()
 			return false
 		}
@@ -123,15 +116,32 @@ func (c *Cache) startGuestFetch(guest *message.Request, fetch guestFetch) bool {
 	if c.fills.startBackground(f) {
 		c.stats.GuestFetches.Add(1)
 	} else {
-		fetch.end()
+		f.endTrial(false)
 	}
 	return true
+}
+
+// endTrial returns f's turn, if it has one, and starts the guest fetches that have waited for it.
+func (f *fill) endTrial(succeeded bool) {
+	if !f.guest.hasTurn {
+		return
+	}
+	f.guest.hasTurn = false
+	c, r := f.cache, f.request
+	c.trials.end(r, succeeded)
+	for {
+		next, ok := c.trials.next(r, c.guests.refusalsLeft(r))
+		if !ok {
+			return
+		}
+		c.startGuestFetch(next.guest, next.fetch)
+	}
 }
 
 // fetchForGuest is the variant of fetch for a guest fetch. Clients may have joined the fill. A failure may affect only
 // guests, so after one those clients send their own requests.
 func (f *fill) fetchForGuest() {
-	defer f.guest.end()
+	defer f.endTrial(false)
 	if f.guest.statedTTL && f.guest.isRevalidation() && !f.guest.afterSuccess {
 		f.fetch()
 		return
@@ -146,7 +156,7 @@ func (f *fill) fetchForGuest() {
 		f.cache.guests.pause(f.request, guestRetryInterval, reason.None)
 	case err != nil:
 	case f.guest.accepts(resp):
-		f.guest.end() // the body may take long
+		f.endTrial(true) // the body may take long
 		err = f.decideVerdict(resp)
 	case f.guest.statedTTL:
 		f.fwdStatus = resp.Code

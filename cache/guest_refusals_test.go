@@ -47,23 +47,53 @@ func TestRefusalsStopAVisitorsGuestFetches(t *testing.T) {
 	}
 }
 
-func TestGalleryThatLoadsAtOnceCausesFewRefusals(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b := newFixture(t, route.Host{}, false)
-		guests := b.splitByCookie(imageWith("photo"), scriptedResponse([]byte("403\nX-Delay: 1s\n\n")))
-		for range 2 {
-			var images sync.WaitGroup
-			for i := range 30 {
-				images.Go(func() { b.do(t.Context(), b.request("GET", fmt.Sprintf("/album/%d.png", i), sessionCookie)) })
+func TestGalleryThatLoadsAtOnce(t *testing.T) {
+	const images = 30
+	for name, c := range map[string]struct {
+		toGuests originFunc
+		want     int64
+	}{
+		"private": {scriptedResponse([]byte("403\n\n")), guestRefusalsMax},
+		"public":  {staticFile("photo"), images},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			b := newFixture(t, route.Host{}, false)
+			guests := b.splitByCookie(staticFile("photo"), func(r *http.Request) (*http.Response, error) {
+				time.Sleep(time.Second)
+				return c.toGuests(r)
+			})
+			for range 2 {
+				var page sync.WaitGroup
+				for i := range images {
+					page.Go(func() { b.do(t.Context(), b.request("GET", fmt.Sprint("/album/", i), sessionCookie)) })
+				}
+				page.Wait()
 			}
-			images.Wait()
+			time.Sleep(4 * time.Second) // rounds of 3, 6, 12 and 9
+			synctest.Wait()
+			trials := &b.cache.trials.mu
+			if guests.Load() != c.want || len(trials.queues) != 0 || trials.waiting != 0 {
+				t.Errorf("%s: %d guest fetches, %d queues and %d waiting trials, want %d and no trials",
+					name, guests.Load(), len(trials.queues), trials.waiting, c.want)
+			}
+		})
+	}
+}
+
+func TestWaitingTrialsAreLimited(t *testing.T) {
+	trials := guestTrials{stats: new(Stats)}
+	const requests = 1 + waitingTrialsPerVisitorMax + 1
+	for folder := range 20 {
+		for range requests {
+			trials.begin(trial{guest: &message.Request{Target: fmt.Sprintf("/%d/a", folder)}}, 1)
 		}
-		time.Sleep(2 * time.Second)
-		synctest.Wait()
-		if trials := len(b.cache.guests.mu.trials); guests.Load() != guestRefusalsMax || trials != 0 {
-			t.Errorf("%d guest fetches and %d trials left, want %d and none", guests.Load(), trials, guestRefusalsMax)
+		if want := min((folder+1)*waitingTrialsPerVisitorMax, waitingTrialsMax); trials.mu.waiting != want {
+			t.Fatalf("%d trials wait after %d folders, want %d", trials.mu.waiting, folder+1, want)
 		}
-	})
+	}
+	if got, want := trials.stats.GuestsRefused.Load(), uint64(20*(requests-1)-waitingTrialsMax); got != want {
+		t.Errorf("%d refusals are counted, want %d", got, want)
+	}
 }
 
 func TestFailureThatOnlyGuestsGetPausesTheirFetches(t *testing.T) {
