@@ -49,8 +49,8 @@ var warmCases = []warmCase{
 	{key: "host.response.set", after: "response: {set: {X-New: 1}}"},
 	{key: "host.request.set", after: "request: {set: {X-New: 1}}", effect: awaitsPurge},
 	{
-		key: "host.request.remove", after: "request: {remove: [X-User]}",
-		effect: awaitsPurge, stored: "GET /page | X-User: ann",
+		key: "host.request.remove", after: "request: {remove: [X-Theme]}",
+		effect: awaitsPurge, stored: "GET /page | X-Theme: dark",
 	},
 	{key: "host.rewrite.add_prefix", after: "rewrite: {add_prefix: /v2}", effect: awaitsPurge},
 	{key: "host.replace.texts", after: "replace: {texts: {page: leaf}, types: [text/plain]}", effect: awaitsPurge},
@@ -116,12 +116,12 @@ var warmCases = []warmCase{
 		effect: refetches, stored: "GET /page | Cookie: s=ann" + sayPublic,
 	},
 	{
-		key: "host.cache.key.headers", after: "cache: {key: {headers: [X-User]}}",
-		effect: refetches, stored: "GET /page | X-User: ann",
+		key: "host.cache.key.headers", after: "cache: {key: {headers: [X-Theme]}}",
+		effect: refetches, stored: "GET /page | X-Theme: dark",
 	},
 	{
 		key: "host.cache.key.host", after: "cache: {key: {host: false}}",
-		effect: refetches, stored: "GET /page | X-User: ann",
+		effect: refetches, stored: "GET /page | X-Theme: dark",
 	},
 	{
 		key: "host.cache.key.query.deny", after: "cache: {key: {query: {deny: [a]}}}",
