@@ -78,7 +78,8 @@ func TestPausedTomcatRunsEachPostOnce(t *testing.T) {
 		origins += fmt.Sprintf("\n  o%d: {url: \"https://127.0.0.1:%s\", ca: %q}", site, port, cert)
 		hosts += fmt.Sprintf("\n  - {names: [s%d.test], origin: o%[1]d}", site)
 	}
-	n, _ := startConfigured(t, `admin: {listen: "{admin}"}
+	n, _ := startConfigured(t, `data: "{data}"
+admin: {listen: "{admin}"}
 server: {http: ["{http}"], https: ["{https}"], access_log: {format: "off"}}
 origins:`+origins+"\nhosts:"+hosts)
 	order := func(site, number int) error {

@@ -39,7 +39,8 @@ func TestVictoriaLogsGetsEveryLineAfterAMisspeltPath(t *testing.T) {
 	collector := startVictoriaLogs(t)
 	path := regexp.MustCompile("/insert/jsonline[^`]*").FindString(readText(t, "../docs/guides/operating.md"))
 	config := func(path string) string {
-		return fmt.Sprintf(`admin: {listen: "{admin}"}
+		return fmt.Sprintf(`data: "{data}"
+admin: {listen: "{admin}"}
 origins: {logs: {url: %q}}
 server: {http: ["{http}"], https: ["{https}"], access_log: {send: [{origin: logs, path: %q}]}}
 hosts: [{names: ["*"], origin: published, rules: [{when: {path: [/*]}, respond: {status: 200}}]}]

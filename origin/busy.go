@@ -4,7 +4,7 @@ package origin
 // connection waits in the queue in which a request without TLS may wait for Config.HeaderTimeout.
 //
 // A server that hangs looks the same, and should be left soon. So the wait goes on only while the endpoint answers
-// other requests, or while it holds other connections of ours and giving up could only produce an error.
+// other requests, or while giving up could only produce an error: the workers may be busy with other nodes.
 
 import (
 	"context"
@@ -32,9 +32,7 @@ func (w *handshakeWait) extension() time.Duration {
 	d := w.dialer
 	before := w.responses
 	w.responses = d.responses.Load()
-	handshakes := d.handshakes.Load()
-	isBusy := w.responses != before || (d.openConns.Load() > handshakes && w.failover.isLastResort())
-	if handshakes == 0 || !isBusy {
+	if d.handshakes.Load() == 0 || (w.responses == before && !w.failover.isLastResort()) {
 		return 0
 	}
 	cfg := &d.upstream.cfg

@@ -77,16 +77,12 @@ func TestWaitForTheHandshakeWithASilentOrigin(t *testing.T) {
 	}
 }
 
-func TestOriginThatEndsNoHandshakeIsLeftAfterDialTimeout(t *testing.T) {
+func TestOriginThatIsBusyWithOtherNodesIsAwaited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFixture(t, newWorkerServer(t, 0).config())
-		began := time.Now()
-		var clients sync.WaitGroup
-		for range 3 {
-			clients.Go(func() { wantKind(t, "error", f.ask("/", unchanged), KindConnectTimeout) })
-		}
-		clients.Wait()
-		want(t, "wait", time.Since(began), 5*time.Second)
+		s := newWorkerServer(t, 1, protocolH1)
+		s.workers <- struct{}{}
+		time.AfterFunc(30*time.Second, func() { <-s.workers })
+		want(t, "error", newFixture(t, s.config()).ask("/", unchanged), nil)
 	})
 }
 

@@ -214,7 +214,7 @@ func TestConnectKind(t *testing.T) {
 func TestH2ConnectTimeoutNamesTheAddress(t *testing.T) {
 	quiet := silentOrigin(t)
 	url := strings.Replace(quiet.URL, "http://127.0.0.1", "https://localhost", 1)
-	f := newFixture(t, Config{URL: url, Protocol: "h2", DialTimeout: 500 * time.Millisecond})
+	f := newFixture(t, Config{URL: url, Protocol: "h2", DialTimeout: time.Second / 2, HeaderTimeout: time.Second / 2})
 	_, err := f.do("GET", "/", nil)
 	wantKind(t, "a silent origin", err, KindConnectTimeout)
 	if address := strings.TrimPrefix(quiet.URL, "http://"); !strings.Contains(fmt.Sprint(err), address) {
@@ -242,7 +242,7 @@ func TestTimeouts(t *testing.T) {
 		kind   Kind
 	}{
 		"connect":        {Config{URL: "http://" + fullBacklogAddress(t), DialTimeout: short}, "/", KindConnectTimeout},
-		"TLS":            {Config{URL: strings.Replace(quiet.URL, "http:", "https:", 1), DialTimeout: short}, "/", KindConnectTimeout},
+		"TLS":            {Config{URL: strings.Replace(quiet.URL, "http:", "https:", 1), DialTimeout: short, HeaderTimeout: short}, "/", KindConnectTimeout},
 		"TLS alone":      {Config{URL: strings.Replace(quiet.URL, "http:", "https:", 1), TLSTimeout: short, DialTimeout: time.Minute}, "/", KindConnectTimeout},
 		"TLS alone, h2":  {Config{URL: strings.Replace(quiet.URL, "http:", "https:", 1), Protocol: "h2", TLSTimeout: short, DialTimeout: time.Minute}, "/", KindConnectTimeout},
 		"header":         {Config{URL: cfg.URL, HeaderTimeout: short}, "/_origin/hang", KindResponseTimeout},
