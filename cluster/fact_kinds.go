@@ -30,6 +30,8 @@ const (
 	KindMeasure
 	// KindNotified is a problem that the webhook was told of. The key is a hash of its summary; the value is JSON, or empty after its end.
 	KindNotified
+	// KindServiceWorker says that a browser has requested a service worker. The key is a configured host's first name.
+	KindServiceWorker
 )
 
 // Fact is one entry of the replicated cluster state.

@@ -239,6 +239,7 @@ var comboFeatures = []struct {
 	{"Unix socket", onApplication, 40, addSocketOrigin},
 	{"connection logins", onApplication, 40, addConnectionLogins},
 	{"uploads", onApplication, 100, addUploads},
+	{"prefetch", onApplication, 50, addPrefetching},
 }
 
 const comboSecret = "0123456789abcdef0123456789abcdef" // password, signing key and cluster secret

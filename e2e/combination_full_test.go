@@ -33,6 +33,7 @@ func runFullDisk(t *testing.T, program string) {
 		scenarios[0].crawlUntilRefused()
 		runScenarios(scenarios, (*comboScenario).sendFirstRequests)
 		runScenarios(scenarios, (*comboScenario).purgeDuringFirstRequest)
+		runScenarios(scenarios, (*comboScenario).prefetchAndRequestEarly)
 		eventually(t, "no fill is counted", func() bool {
 			return strings.Contains(r.nodes[0].metrics(t), "\nedge_cache_fills 0\n")
 		})
@@ -46,6 +47,7 @@ func newFullDiskSite(r *comboRound) *comboSite {
 	s.origin = s.startServer(newDice(r.seed, s.name), s.serveResource)
 	s.host.add(`origin: %s`, s.addOrigin("web", s.origin))
 	s.configurePath(false, "/users/*", s.accessCheckSettings("users"))
+	s.host.add(`cache: {prefetch: press}`)
 	visitor := readsHeader("X-Visitor")
 	for _, resource := range []comboResource{
 		{path: "/file", respond: sendWithoutRanges},
@@ -56,6 +58,7 @@ func newFullDiskSite(r *comboRound) *comboSite {
 		resource.size = fullDiskBodyBytes
 		s.probe(resource)
 	}
+	s.probe(comboResource{path: "/page", header: htmlHeader, size: fullDiskBodyBytes * 9 / 10})
 	return s
 }
 
@@ -95,4 +98,14 @@ func (s *comboScenario) purgeDuringFirstRequest() {
 	s.url += "?purged"
 	s.sendWhileLeaderInFlight(memberA, func() { s.purgeBy("URL purge") }, memberA)
 	s.send(memberA)
+}
+
+// prefetchAndRequestEarly sends prefetches and early requests for a new URL, which the disk may refuse to store.
+func (s *comboScenario) prefetchAndRequestEarly() {
+	s.url += "&later"
+	s.useHTTPS = true
+	s.wantRefusedPrefetch(memberA)
+	s.send(memberA.early(), memberA.prefetching(), memberA.early(), memberA.prefetching(), guestC.prefetching().early())
+	s.purgeBy("URL purge")
+	s.wantRefusedPrefetch(memberA)
 }

@@ -192,6 +192,9 @@ func (o *comboOracle) checkOriginRequest(s *comboSite, got *comboRequest) {
 		o.addFinding(comboFinding{s, checkIsolation, "an origin request that no visitor of this site sent", fmt.Sprintf("%.2000q", text)})
 		return
 	}
+	if v.isPrefetch() {
+		o.addFinding(comboFinding{s, checkPrefetches, v.path + ": a prefetch has caused a request for " + got.path, v.describe()})
+	}
 	o.checkSignatures("an origin request", text, v.query) // a path that needs no signature keeps its query
 	problem := o.findOtherVisitorsData(v, text)
 	for name, values := range got.header {
@@ -371,6 +374,7 @@ func (v *comboVisit) checkStatus(got *comboResponse) string {
 		return got.abortErr.Error()
 	case v.header.Get(outageHeader) != "" && !got.successful():
 	case v.isOverloaded(got) && v.authorised():
+	case v.isRefusedPrefetch(got):
 	case v.resource.status != 0 && v.resource.status == got.StatusCode:
 	case got.StatusCode >= 500, v.resourceExists() && v.authorised() != got.successful(), !v.authorised() && !v.mayFail && got.StatusCode < 400:
 		return fmt.Sprintf("status %d, authorised: %t", got.StatusCode, v.authorised())

@@ -39,6 +39,7 @@ import (
 	"edgecdn/purge"
 	"edgecdn/request/access"
 	"edgecdn/request/measure"
+	"edgecdn/request/prefetch"
 	"edgecdn/request/route"
 	"edgecdn/server"
 	"edgecdn/server/certs"
@@ -254,6 +255,7 @@ func TestEveryCounterIsExported(t *testing.T) {
 		{new(gate.Stats), func(e emitter, s any) { e.server(s.(*gate.Stats)) }},
 		{new(history.Stats), func(e emitter, s any) { e.tagged(s) }},
 		{new(measure.Stats), func(e emitter, s any) { e.tagged(s) }},
+		{new(prefetch.Stats), func(e emitter, s any) { e.tagged(s) }},
 		{new(notify.Stats), func(e emitter, s any) { e.tagged(s) }},
 		{new(logsend.Stats), func(e emitter, s any) { e.logDestinations([]logsend.State{{Stats: s.(*logsend.Stats)}}) }},
 		{new(access.Stats), func(e emitter, s any) { e.access(s.(*access.Stats)) }},

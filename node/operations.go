@@ -1,6 +1,6 @@
 package node
 
-// operations.go connects temporary measures and notifications. Both keep their state in facts.
+// operations.go connects temporary measures, known service workers and notifications. All keep their state in facts.
 
 import (
 	"context"
@@ -13,6 +13,7 @@ import (
 	"edgecdn/cluster"
 	"edgecdn/config"
 	"edgecdn/request/measure"
+	"edgecdn/request/prefetch"
 	"edgecdn/request/route"
 )
 
@@ -26,6 +27,7 @@ func (n *node) openOperations(cfg *config.Config) {
 	}
 	n.facts.TrackWrites(&n.dataWrites)
 	n.measures = measure.Open(n.facts)
+	n.serviceWorkers = prefetch.NewWorkers(n.facts)
 	n.notifier = notify.New(cfg.Node, n.view, n.facts, n.log)
 	n.notifier.Apply(cfg.Notify)
 }

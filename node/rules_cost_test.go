@@ -38,6 +38,7 @@ hosts:
     request: {set: {X-Theme: "{cookie.theme}"}}
     response: {set: {X-Values: "{cookie.theme} {query.a}"}}
     redirects: [{path: /old, to: "/new?a={query.a}"}]
+  - {names: [prefetch], origin: web, cache: {prefetch: press}}
   - {names: [password], origin: web, access: {users: {alice: "` + aliceHash + `"}}, routes: [{path: /open/*, access: {public: true}}]}
   - {names: [signed], origin: web, access: {signed: {secrets: [secret], hash: md5, text: "{expires}{path} {secret}"}}}`
 
@@ -46,6 +47,8 @@ hosts:
 func forEachHitCase(t testing.TB, do func(name string, hit func())) {
 	s := startRuleSite(t, hitCostConfig)
 	hooks := gate.Hooks{Match: s.routes.match, Access: s.access.Check, Measures: s.measures.Apply, Credentials: s.access, Secrets: s.routes.secrets, Lookup: s.cache.Lookup, Handler: s.cache}
+	hooks.PrefetchAccess = s.access.CheckPrefetch
+	hooks.HasServiceWorker = func(host string) bool { return !s.serviceWorkers.Until(host).IsZero() }
 	listener := &gate.Listener{Gate: wiretest.Gate(t, hooks, gate.Limits{}, t.Output()), Scheme: "http"}
 	client := netip.MustParseAddrPort("192.0.2.7:1")
 	const page, image, cookies = "/2024/05/a-title/", "/wp-content/uploads/2024/05/picture.jpg", "_ga=GA1.2.3; _gid=GA1.2.4; consent=yes; theme=dark"
@@ -55,13 +58,18 @@ func forEachHitCase(t testing.TB, do func(name string, hit func())) {
 		{"page", "fields", page, "cookie", cookies}, {"page", "password", page, "authorization", "Basic YWxpY2U6c2VjcmV0"},
 		{"public", "password", "/open/a", "authorization", "Basic YWxpY2U6c2VjcmV0"},
 		{"page", "values", page + "?a=1", "cookie", "theme=dark"},
+		{"click", "prefetch", page, "sec-fetch-site", "same-origin"},
+		{"prefetch", "prefetch", page, "sec-speculation-tags", message.PrefetchTag},
 		{"referer", "none", page, "referer", "https://signed/a?sig=1&b"},
 		{"page", "signed", "/a.zip?expires=4102444800&sig=EKqTlqQ_tMyuDETOXdRBIA", "cookie", cookies},
 	} {
-		s.expect(c.host, "GET "+c.target+" | X-Say: Cache-Control: s-maxage=9999 | "+c.field+": "+c.value+" > 200")
+		s.expect(c.host, "GET "+c.target+" | X-Say: Cache-Control: s-maxage=9999; Content-Type: text/html | "+c.field+": "+c.value+" > 200")
 		request := []message.Field{
 			{Name: "user-agent", Value: "Mozilla/5.0 (X11; Linux x86_64; rv:128.0) Gecko/20100101 Firefox/128.0"},
 			{Name: "accept", Value: "*/*"}, {Name: "accept-language", Value: "en"}, {Name: c.field, Value: c.value},
+		}
+		if c.host == "prefetch" {
+			request = append(request, message.Field{Name: "sec-fetch-dest", Value: "document"}, message.Field{Name: "sec-ch-ua", Value: "?"})
 		}
 		var out []byte
 		var fields []message.Field

@@ -27,7 +27,10 @@ func startRuleSite(t testing.TB, yaml string, files ...string) *ruleSite {
 	if !strings.Contains(yaml, "\nadmin:") {
 		yaml += "\nadmin: {listen: \"off\"}"
 	}
-	yaml += "\ndata: DIR/data\nserver: {http: [\"127.0.0.1:0\"], access_log: {format: off}, forwarded: {trust: [127.0.0.1]}}\n"
+	if !strings.Contains(yaml, "\nserver:") {
+		yaml += "\nserver: {http: [\"127.0.0.1:0\"], access_log: {format: off}, forwarded: {trust: [127.0.0.1]}}"
+	}
+	yaml += "\ndata: DIR/data\n"
 	s.writeFiles("edge.yaml=" + strings.NewReplacer("WEB", startScriptedOrigin(t, "web"), "API", startScriptedOrigin(t, "api"), "DIR", s.dir).Replace(yaml))
 	file := filepath.Join(s.dir, "edge.yaml")
 	cfg, err := config.Load(file)

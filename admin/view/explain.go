@@ -113,6 +113,8 @@ type NodeExplanation struct {
 	Note string `json:"note,omitempty"`
 	// Image says which converted copy of an image the request gets, or why none.
 	Image string `json:"image,omitempty"`
+	// Prefetch says whether the page gets speculation rules, and if not, why. It is "" if the host prefetches nowhere.
+	Prefetch string `json:"prefetch,omitempty"`
 	// Key has the lines of the cache key.
 	Key []string `json:"key,omitempty"`
 	// Vary lists the request headers that select a variant. Variants is the number of stored variants.

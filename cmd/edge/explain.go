@@ -96,6 +96,7 @@ func printExplanation(stdout io.Writer, e *view.Explanation) {
 	if !strings.HasSuffix(s.URL, s.Target) {
 		w.printField("asked for", s.Target)
 	}
+	w.printField("prefetch", s.Prefetch)
 	w.printField("key", strings.Join(s.Key, "  "))
 	if len(s.Vary) > 0 {
 		w.printField("varies by", fmt.Sprintf("%s (%s on %s; select one with -H)", strings.Join(s.Vary, ", "), pluralize(int64(s.Variants), "variant"), s.Node))

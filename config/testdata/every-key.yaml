@@ -284,6 +284,7 @@ hosts:
       groups: [xkey]
       vary: {Accept-Language: [de, en]}
       status_key: true
+      prefetch: press
       compress:
         codings: [br, gzip]
         types: ["text/*", application/json]

@@ -216,6 +216,10 @@ hosts[].cache.vary:
 hosts[].cache.groups:
   to: Purge by the cache tags in Varnish's `xkey` header
   write: {cache: {groups: [xkey]}}
+hosts[].cache.prefetch:
+  to: Let Chromium load a cached page while its link is being pressed
+  write: {cache: {prefetch: press}}
+  shows: ["GET /.edge/prefetch.json > 200 | Content-Type: application/speculationrules+json"]
 hosts[].cache.status_key:
   to: See in `Cache-Status` under which URL a response is cached
   write: {cache: {status_key: true}}

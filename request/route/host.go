@@ -35,6 +35,7 @@ type host struct {
 	purgeFrom          Addresses
 	forwardAuthHeaders []string
 	sharesKeys         bool
+	prefetch           Prefetch
 	accessKey          string
 	keys               *HostKeys // nil before SetKeysSince
 	publishedVersion   func(host string) string
@@ -52,6 +53,7 @@ func (t *Table) loadHost(cfg Host, index int, previews bool, s *shared) (*host, 
 		h.names = append(h.names, strings.ToLower(name))
 	}
 	h.origins = cfg.origins()
+	h.prefetch = cfg.usualPrefetch()
 	h.pathSensitive = cfg.dependsOnPath()
 	h.redirects = s.redirectsOf(&h.config)
 	h.rules = compileRules(&h.config, s)
@@ -122,6 +124,7 @@ func (h *host) compilePolicy(e *entry, p Policy) *Route {
 	r.HSTS = h.config.HSTS.value()
 	r.ForwardAuthHeaders = h.forwardAuthHeaders
 	r.SharesKeys = h.sharesKeys
+	r.HostPrefetch = h.prefetch
 	r.accessKey = h.accessKey
 	r.publishedVersion = h.publishedVersion
 	r.lastOrder = h.lastOrder

@@ -174,6 +174,7 @@ func TestInheritance(t *testing.T) {
 			Key: Key{Query: Query{Deny: []string{"utm_*"}, Sort: pointer(true)}, Headers: []string{"X-Tenant", "Accept-Language", "x-tenant"},
 				Cookies: []string{"b", "A", "b"}, Only: pointer(true)},
 			Targets: []string{"Mine-Cache-Control"}, Vary: map[string][]string{"Accept-Language": {"de", "en"}}, StatusKey: pointer(true),
+			Prefetch:             PrefetchOnHover,
 			Freshness:            []Freshness{{Lifetime: time.Minute}},
 			StaleWhileRevalidate: pointer(time.Second), StaleIfError: pointer(time.Hour), MaxBytes: unit.MiB,
 			Compress: Compress{Codings: []string{"zstd", "br"}, Types: []string{"Text/*"}, MinBytes: pointer(5 * unit.KiB), Passing: pointer(true)},
@@ -188,7 +189,7 @@ func TestInheritance(t *testing.T) {
 				Bypass: pointer(true), Key: Key{Query: Query{Allow: &[]string{}, Deny: []string{}, Sort: pointer(false)}, Headers: []string{}, Cookies: []string{}, Only: pointer(false), Host: pointer(false)},
 				Freshness: []Freshness{}, StaleWhileRevalidate: pointer(time.Duration(0)), StaleIfError: pointer(time.Duration(0)),
 				MaxBytes: unit.GiB, RequestDirectives: pointer(true),
-				Targets: []string{}, Vary: map[string][]string{}, StatusKey: pointer(false),
+				Targets: []string{}, Vary: map[string][]string{}, StatusKey: pointer(false), Prefetch: PrefetchOff,
 				Compress: Compress{Codings: []string{}, MinBytes: pointer(unit.Bytes(0)), Passing: pointer(false)},
 			},
 		}},
@@ -206,6 +207,7 @@ func TestInheritance(t *testing.T) {
 		Freshness: []Freshness{{Status: []string{"200"}, Lifetime: time.Minute}}, StaleWhileRevalidate: time.Second, StaleIfError: time.Hour, MaxBytes: 1 << 20,
 		Targets: []string{"mine-cache-control"}, Vary: map[string][]string{"accept-language": {"de", "en"}}, StatusKey: true,
 		Codings: 1<<0 | 1<<2, CompressBytesMin: 5 << 10, CompressUncached: true,
+		Prefetch: PrefetchOnHover, HostPrefetch: PrefetchOnHover,
 	}
 	options := []cmp.Option{cmpopts.IgnoreUnexported(Route{}), cmpopts.EquateEmpty()}
 	own, _ := table.Match("h", "/")
@@ -222,6 +224,7 @@ func TestInheritance(t *testing.T) {
 		Request:  Fields{Set: map[string]string{"x-a": "path", "x-c": "path"}, Remove: []string{"x-b", "x-gone"}},
 		Response: Fields{Remove: []string{"server"}},
 		Bypass:   true, Key: Key{Query: Query{Allow: &[]string{}, Sort: pointer(false)}, Only: pointer(false), Host: pointer(false)}, MaxBytes: 1 << 30, RequestDirectives: true,
+		Prefetch: PrefetchOff, HostPrefetch: PrefetchOnHover,
 	}
 	changed, _ := table.Match("h", "/own")
 	if diff := cmp.Diff(want, changed, options...); diff != "" {
@@ -247,7 +250,7 @@ func TestDefaults(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := &Route{Host: "*", Pattern: "/*", Origin: "web", Key: Key{Host: pointer(true), Only: pointer(false), Query: Query{Sort: pointer(false)}}, MaxBytes: 1 << 30,
-		Targets: []string{"surrogate-control", "cdn-cache-control"}, Codings: 7, CompressBytesMin: 1 << 10}
+		Targets: []string{"surrogate-control", "cdn-cache-control"}, Codings: 7, CompressBytesMin: 1 << 10, Prefetch: PrefetchOff}
 	if diff := cmp.Diff(want, r, cmpopts.IgnoreUnexported(Route{}), cmpopts.EquateEmpty()); diff != "" {
 		t.Error(diff)
 	}

@@ -20,7 +20,7 @@ func TestLogFieldsAreDocumented(t *testing.T) {
 	r := record{
 		method: "GET", scheme: "https", host: "h", target: "/", version: "HTTP/2.0", status: 200, bytes: 1, duration: time.Second,
 		outcome: &message.Outcome{FwdStatus: 200, HasTTL: true, Stored: true, Collapsed: true, Detail: reason.Private, Tier: "memory"},
-		route:   "r", routePattern: "/*", userAgent: "a", referer: "r", node: "n", country: "DE", aborted: true, refusalReason: "body_bytes",
+		route:   "r", routePattern: "/*", userAgent: "a", referer: "r", node: "n", country: "DE", aborted: true, prefetch: true, refusalReason: "body_bytes",
 	}
 	var fields map[string]any
 	if err := json.Unmarshal(appendJSON(nil, &r), &fields); err != nil {

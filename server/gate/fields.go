@@ -52,7 +52,7 @@ func (w *response) WriteFields(status int, fields []message.Field) {
 		}
 		return !httpguts.ValidHeaderFieldName(f.Name)
 	})
-	w.fields = x.appendID(w.fields)
+	w.fields = x.Request.ClearPrefetches(x.appendID(w.fields))
 	x.RedirectsToItself = x.Request.RedirectsToItself(status, w.fields)
 	if !dated {
 		w.fields = append(w.fields, message.Field{Name: "date", Value: time.Now().UTC().Format(http.TimeFormat)}) // RFC 9110 6.6.1

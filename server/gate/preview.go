@@ -26,6 +26,9 @@ func (g *Gate) PreviewWith(checker *access.Access, r *message.Request) *Exchange
 	dry := &Gate{hooks: g.hooks, log: g.log}
 	dry.limits.Store(g.Limits())
 	dry.hooks.Access, dry.hooks.Credentials = checker.Check, checker
+	dry.hooks.PrefetchAccess = checker.CheckPrefetch
+	dry.hooks.NoteServiceWorker = func(string) {}
+	dry.hooks.HasServiceWorker = func(string) bool { return false } // only affects a header of the response
 	dry.affinityCookies.Store(g.affinityCookies.Load())
 	dry.hooks.VerifyClientCert = func(string, *tls.ConnectionState) bool { return true }
 	dry.hooks.Lookup = func(*message.Request) (cache.Hit, bool) { return cache.Hit{}, false }

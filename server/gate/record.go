@@ -37,6 +37,7 @@ type record struct {
 	userAgent       string
 	referer         string
 	aborted         bool
+	prefetch        bool
 	refusalReason   string // why edge itself refused the request
 	requestID       string
 	traceID         string // from the traceparent header
@@ -53,6 +54,7 @@ func (x *Exchange) record(took time.Duration) record {
 		r.route, r.routePattern = rt.Host, rt.Pattern
 	}
 	r.userAgent, _ = x.Request.Field("user-agent")
+	r.prefetch = x.Request.Speculative
 	r.referer = x.LoggedReferer()
 	r.requestID, r.trace = x.ID(), x.Request.Trace
 	if parent, ok := x.Request.Field("traceparent"); ok {
@@ -113,6 +115,9 @@ func appendJSON(b []byte, r *record) []byte {
 	b = appendString(b, "trace", r.traceID)
 	if r.trace != nil {
 		b = appendFetch(b, r.trace.Fetch())
+	}
+	if r.prefetch {
+		b = append(b, `,"prefetch":true`...)
 	}
 	if r.aborted {
 		b = append(b, `,"aborted":true`...)

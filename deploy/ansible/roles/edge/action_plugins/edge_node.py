@@ -28,7 +28,7 @@ TARGETS = "targets-edge.yaml"  # Prometheus watches this file
 
 # Settings that cannot put another response into the cache. Any key that is not listed is assumed to.
 NEUTRAL_KEYS = {"respond", "redirects", "response", "hsts", "methods", "body_bytes", "purge", "purge_from"}
-NEUTRAL_BLOCK_KEYS = {"access": {"allow", "deny", "rates"}, "cache": {"stale_if_error", "stale_while_revalidate", "status_key"}}
+NEUTRAL_BLOCK_KEYS = {"access": {"allow", "deny", "rates"}, "cache": {"stale_if_error", "stale_while_revalidate", "status_key", "prefetch"}}
 NEUTRAL_ORIGIN_KEYS = {"concurrency", "connections", "lasting", "queue", "queue_timeout", "tickets", "slow_start", "breaker", "retries", "hedging",
                        "timeout", "dial_timeout", "tls_timeout", "header_timeout", "events_header_timeout", "stall_timeout", "idle_timeout"}
 
