@@ -1,6 +1,6 @@
 package proxy
 
-// compress.go compresses uncached responses on the fly, if the route enables that.
+// compress.go compresses uncached responses on the fly, if the route enables that or a click has asked for the page.
 
 import (
 	"io"
@@ -45,7 +45,8 @@ func (x *Responder) onTheFlyCoding(resp *http.Response, fields []message.Field) 
 	rt := x.r.Route
 	contentType, _ := message.Get(fields, "content-type")
 	_, coded := message.Get(fields, "content-encoding")
-	if !rt.CompressUncached && !x.cacheable || coded || resp.StatusCode != http.StatusOK || len(resp.Trailer) > 0 ||
+	allowed := rt.CompressUncached || x.cacheable || (x.r.SafeClick && message.IsHTML(fields))
+	if !allowed || coded || resp.StatusCode != http.StatusOK || len(resp.Trailer) > 0 ||
 		!rt.Compressible(contentType) || x.r.Outcome.Lasting == relay.GRPC || message.IsEventStream(fields) ||
 		resp.ContentLength >= 0 && resp.ContentLength < rt.CompressBytesMin ||
 		policy.NoTransform(fields) || policy.NoTransform(x.r.Fields) {
@@ -90,7 +91,7 @@ func (x *Responder) copyCompressed(resp *http.Response, stream *compress.Stream)
 			return
 		case err != nil:
 			x.AbortIncomplete()
-		case messages || resp.ContentLength < 0:
+		case messages || resp.ContentLength < 0 || x.r.SafeClick: // a browser draws the part of a page that it has
 			x.Write(stream.Flush(buffer[:n]))
 			x.Flush()
 		default:

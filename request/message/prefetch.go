@@ -37,15 +37,15 @@ func (r *Request) HasOnlyPrefetchTag() (found bool) {
 
 // IsFromChromium reports whether Chromium has made the request for this destination. No other browser sends Sec-CH-UA.
 func (r *Request) IsFromChromium(destination string) bool {
-	return r.fieldIs("sec-fetch-dest", destination) && r.hasField("sec-ch-ua")
+	return r.FieldIs("sec-fetch-dest", destination) && r.HasField("sec-ch-ua")
 }
 
 // PrefetchObstacle says what about the request, apart from its browser, forbids offering prefetching, or returns "".
 func (r *Request) PrefetchObstacle() string {
 	switch {
-	case r.ViaTrustedProxy || r.hasField("via") || r.hasField("cdn-loop"):
+	case r.ViaTrustedProxy || r.HasField("via") || r.HasField("cdn-loop"):
 		return "the request came through a proxy, which might drop the tag of a prefetch"
-	case r.hasField("save-data"):
+	case r.HasField("save-data"):
 		return "the request has Save-Data"
 	}
 	return ""
@@ -82,7 +82,7 @@ func (r *Request) ClearPrefetches(fields []Field) []Field {
 // Permissions-Policy can withhold that header.
 func (r *Request) mayHavePrefetches() bool {
 	agent, _ := r.Field("user-agent")
-	return r.hasField("sec-ch-ua") || strings.Contains(agent, "Chrome/")
+	return r.HasField("sec-ch-ua") || strings.Contains(agent, "Chrome/")
 }
 
 // IsHTML reports whether a header has the Content-Type text/html.
@@ -105,14 +105,4 @@ func DecidesIfPage(name string) bool { return name == "content-type" || name == 
 func hasLeadingToken(value, token string) bool {
 	first, _, _ := strings.Cut(value, ";")
 	return strings.EqualFold(strings.TrimSpace(first), token)
-}
-
-func (r *Request) fieldIs(name, value string) bool {
-	got, _ := r.Field(name)
-	return got == value
-}
-
-func (r *Request) hasField(name string) bool {
-	_, ok := r.Field(name)
-	return ok
 }

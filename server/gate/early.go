@@ -25,8 +25,7 @@ func (x *Exchange) isOpenToAll() bool {
 	if rt.Access != nil || rt.Credentials.Required() || rt.ClientCA != "" || req.Guarded {
 		return false
 	}
-	_, hasCredentials := req.Field("authorization")
-	return !hasCredentials
+	return !req.HasField("authorization")
 }
 
 // ResumeAfterHandshake continues with a request in early data for which Decide has not returned SendHit.
@@ -42,7 +41,4 @@ func (x *Exchange) ResumeAfterHandshake() Decision {
 func (x *Exchange) isUnproven() bool { return x.Request.EarlyData && !x.Request.Outcome.Hit }
 
 // wasEarlyAtProxy reports whether a proxy in front of this node received the request as early data.
-func (x *Exchange) wasEarlyAtProxy() bool {
-	value, _ := x.Request.Field("early-data")
-	return value == "1"
-}
+func (x *Exchange) wasEarlyAtProxy() bool { return x.Request.FieldIs("early-data", "1") }

@@ -71,7 +71,7 @@ func (x *Exchange) noteServiceWorker() {
 	if req.Route.HostPrefetch == "" {
 		return
 	}
-	if value, _ := req.Field("service-worker"); value == "script" {
+	if req.FieldIs("service-worker", "script") {
 		x.listener.hooks.NoteServiceWorker(req.Route.Host)
 	}
 }
