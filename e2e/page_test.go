@@ -182,6 +182,8 @@ func TestPageShowsAnOpenStream(t *testing.T) {
 	defer stream.Body.Close()
 	p.awaitText("#hosts tbody", `^www.example.com\s+0\s+–\s+–\s+–\s+[1-9][\d.]* B`)
 	p.awaitText("#figures", `Hit ratio\s+–[^]*Byte hit ratio\s+0 %`)
+	v.get(t, 0, "/new", prefetchHeader+": "+edgesTag)
+	p.awaitText("#figures", `Hit ratio\s+–[^]*Prefetches\s+0 served, 1 refused`)
 }
 
 // The test sends five minutes of traffic, opens the page, and then replays an hour of events.

@@ -25,7 +25,9 @@ function drawFigures(o) {
     figure("Hit latency", millis(o.hit_latency.p99_ms), "p99", longer),
     figure("Miss latency", millis(o.fetch_latency.p99_ms), "p99", longer),
     figure("Sent", bytes(o.bytes_per_second), "per second", recent),
-    figure("Connections", whole(o.connections), "open", "now"));
+    figure("Connections", whole(o.connections), "open", "now"),
+    o.prefetches && figure("Prefetches", whole(o.prefetches.served), `served, ${whole(o.prefetches.refused)} refused`,
+      longer));
 }
 
 /** @param {API.LiveNode} node */

@@ -59,7 +59,7 @@ const summaryFacts = ({ why, remedy, route, rules, origin, key: keyLines, vary, 
   ["Origin", origin], ["Cache key", eachOnALine(keyLines?.map((line) => clipped(line, 400)))],
   ["Varies by", vary && `${vary.join(", ")} (${count(variants, "variant")} on ${rest.node})`],
   ...rest.copy ? copyFacts(rest.copy) : [],
-  ["Image", rest.image],
+  ["Image", rest.image], ["Prefetch", rest.prefetch],
   ...(rest.purges ?? []).map(({ id, soft, time, actor, what }) =>
     [soft ? "Soft-purged" : "Purged", [`${ago(time)} by ${actor}: `, link("purge", { id }, clipped(what))]]),
   ["Note", rest.note],
