@@ -32,6 +32,10 @@ func TestOperationsAPI(t *testing.T) {
 		}
 	}
 	const order, list, test = "POST /v1/measures", "GET /v1/measures", "POST /v1/notify/test"
+	expect(token, order, `{"kind":"block","client":" 192.0.2.9 ","for":"1h","dry_run":true}`, 200, `"192.0.2.9"`)
+	expect(token, order, `{"kind":"block","for":"1h","dry_run":true}`, 400, "needs an address")
+	expect(shop, order, `{"kind":"block","client":"192.0.2.9","for":"1h","dry_run":true}`, 403, "all hosts")
+	expect(token, list, "", 200, `"measures": []`)
 	expect(token, order, `{"kind":"block","client":"192.0.2.1","for":"1h"}`, 200, "192.0.2.1")
 	expect(token, order, `{"kind":"bypass","host":"a.example","for":"1h"}`, 200, "a.example")
 	expect(token, "GET /v1/status", "", 200, "192.0.2.1")

@@ -223,7 +223,7 @@ func TestCommandsSeeAllNodes(t *testing.T) {
 	v.awaitOutput(t, `www.example.com/cart +origin says private`, "top")
 	v.awaitOutput(t, `\nb .*origin says private`, "explain", "http://www.example.com/cart")
 	v.awaitOutput(t, `responds with 403 itself: address not allowed`, "explain", "www.example.com/closed")
-	v.awaitOutput(t, `(?s)key +https://www.example.com/closed.*not stored yet`, "explain", "www.example.com/closed", "--client", "192.0.2.1")
+	v.awaitOutput(t, `(?s)key +https://www.example.com/closed.*no recent GET is recorded`, "explain", "www.example.com/closed", "--client", "192.0.2.1")
 	v.awaitOutput(t, `method is not cached`, "explain", "www.example.com/call", "-XPOST", "-H", "Content-Type: application/grpc")
 	v.awaitOutput(t, `responds with 421 itself`, "explain", "other.example.com")
 

@@ -73,6 +73,9 @@ type Receipt struct {
 	Nodes []Node `json:"nodes"`
 	// Left names the nodes that have left without the purge. Convergence does not wait for them.
 	Left []string `json:"left,omitempty"`
+	// Unknown names the absent nodes that may have confirmed the purge before this node restarted. A node that
+	// has left is then not in Left.
+	Unknown []string `json:"unknown,omitempty"`
 }
 
 // Hosts returns the hosts of the listed targets, sorted and each once.

@@ -64,7 +64,8 @@ function draw({ nodes, endpoints }) {
   ];
   const sections = [...Map.groupBy(endpoints, ({ origin }) => origin)].flatMap(([name, list]) => {
     const down = list.filter((endpoint) => endpoint.down).length;
-    const note = `${down} of ${count(list.length, "endpoint")} down; counts since each node's start`;
+    const note = `${down} of ${count(list.length, "endpoint")} down; counts since each node's start, ` +
+      "latency of the last few successes";
     const rows = list.flatMap((endpoint) => endpointRows(nodes, endpoint));
     const errors = list.map(({ address, error }) =>
       error && make("p", { class: "quiet narrower" }, `${address}: ${error}`));

@@ -27,7 +27,7 @@ function tailNote({ requests, skipped = 0, missing = {} }, isFirst) {
   return some("; ",
     !isFirst && `${whole(requests.length + skipped)} in the last second`,
     skipped > 0 && `${whole(skipped)} of them were skipped, so these are not the very latest: narrow the filter`,
-    "earlier hits are a sample",
+    "a busy node keeps only a sample of earlier hits",
     ...Object.entries(missing).map(([node, why]) => `${node}: ${absenceText(why)}`));
 }
 

@@ -146,7 +146,7 @@ func TestReasonsIncludeStatusAndVary(t *testing.T) {
 	fetches, want := n.topRowsOf(byFetches, ""), "status 404, "+Reason("private")
 	checkEqual(t, "fetches", fetches[0].Why, want)
 	checkEqual(t, "errors", n.topRowsOf(byErrors, "")[0].Why, want)
-	checkEqual(t, "explain", n.LastUncacheable(missing.Host, missing.Target).Text, want)
+	checkEqual(t, "explain", n.LastFetch(missing.Host, missing.Target).Text, want)
 	checkEqual(t, "variant", fetches[1].Why, Reason("vary-miss")+" (Vary: cookie)")
 }
 
@@ -184,5 +184,5 @@ func TestFirstRequestIsExplained(t *testing.T) {
 	first := request(Fetched, "/film.mp4")
 	first.Detail = "first-request"
 	n.recordRequests(1, first)
-	checkEqual(t, "explain", n.LastUncacheable(first.Host, first.Target).Text, Reason("first-request"))
+	checkEqual(t, "explain", n.LastFetch(first.Host, first.Target).Text, Reason("first-request"))
 }

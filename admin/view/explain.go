@@ -96,9 +96,12 @@ type NodeExplanation struct {
 	// Reason is the token behind Why, if it has one. Remedy says how to get hits.
 	Reason string `json:"reason,omitempty"`
 	Remedy string `json:"remedy,omitempty"`
-	URL    string `json:"url,omitempty"`
-	Route  string `json:"route,omitempty"`
-	Origin string `json:"origin,omitempty"`
+	// SeenAt and LastStatus are set if Why rests on a recorded request.
+	SeenAt     time.Time `json:"seen_at,omitzero"`
+	LastStatus int       `json:"last_status,omitempty"`
+	URL        string    `json:"url,omitempty"`
+	Route      string    `json:"route,omitempty"`
+	Origin     string    `json:"origin,omitempty"`
 	// Status is set if edge responds itself, and Location if that response is a redirect.
 	Status   int    `json:"status,omitempty"`
 	Location string `json:"location,omitempty"`
@@ -198,27 +201,45 @@ func (v *View) Explain(ctx context.Context, q ExplainQuery) (*Explanation, error
 	return e, nil
 }
 
-// shareCause tells the nodes that have not seen the URL why another node could not store or reuse its response.
+// shareCause tells the nodes that have not seen the URL what the latest evidence of another node says.
 func (e *Explanation) shareCause() {
-	unaware := func(n NodeExplanation) bool { return n.Reason == reason.URIMiss.String() }
-	knowsCause := func(n NodeExplanation) bool {
-		why := reason.Parse(n.Reason)
-		return why == reason.NoCache || why.Withdrawal() == reason.MayWithdraw
+	now := time.Now()
+	if e.Summary.Copy == nil && e.Summary.isOpenToEvidence() {
+		for _, n := range e.Nodes {
+			if n.evidenceAt(now).After(e.Summary.evidenceAt(now)) {
+				e.Summary = n
+			}
+		}
 	}
-	first := slices.IndexFunc(e.Nodes, knowsCause)
-	if unaware(e.Summary) && first >= 0 {
-		e.Summary = e.Nodes[first]
-	}
-	if !knowsCause(e.Summary) {
+	if e.Summary.evidenceAt(now).IsZero() {
 		return
 	}
 	for i := range e.Nodes {
-		if n := &e.Nodes[i]; unaware(*n) {
+		n := &e.Nodes[i]
+		lacksStatus := e.Summary.LastStatus >= 400 && reason.Parse(n.Reason).Has(reason.LacksTTL)
+		isUnaware := n.Reason == reason.URIMiss.String() && e.Summary.Reason != n.Reason
+		if n.SeenAt.IsZero() && (isUnaware || lacksStatus) {
 			n.Why = e.Summary.Why + ", as seen on " + e.Summary.Node
 			n.Reason = e.Summary.Reason
 			n.Remedy = e.Summary.Remedy
 		}
 	}
+}
+
+// isOpenToEvidence reports whether another node may know better why the URL is not stored.
+func (n *NodeExplanation) isOpenToEvidence() bool {
+	why := reason.Parse(n.Reason)
+	return why == reason.URIMiss || why.Has(reason.LacksTTL) || !n.SeenAt.IsZero()
+}
+
+// evidenceAt returns the earliest time at which the node can have observed its cause, or zero if it knows none.
+// A cause without a time comes from the cache, which keeps it for up to a minute.
+func (n *NodeExplanation) evidenceAt(now time.Time) time.Time {
+	why := reason.Parse(n.Reason)
+	if n.SeenAt.IsZero() && (why == reason.NoCache || why.Withdrawal() == reason.MayWithdraw) {
+		return now.Add(-time.Minute)
+	}
+	return n.SeenAt
 }
 
 func (v *View) explainLocal(q ExplainQuery) NodeExplanation {
@@ -232,33 +253,49 @@ func (v *View) explainLocal(q ExplainQuery) NodeExplanation {
 	}
 }
 
-// Unstored describes a response that was not stored.
-type Unstored struct {
+// Fetch describes a recorded GET that was no hit.
+type Fetch struct {
+	At        time.Time
+	Status    int
+	Abandoned bool
+	// Reason and Text say why the response was not stored. They are empty if it could be cached.
 	Reason reason.Reason
-	Status int
 	Text   string
 	// Credential names the cookie or header behind Reason; see trace.Fetch.
 	Credential string
 }
 
-// LastUncacheable returns why the response to the latest GET of a URL that went to an origin was not
-// stored. The result is zero if it was stored, or if no such request is recorded.
-func (c *recorder) LastUncacheable(host, target string) (last Unstored) {
+// LastFetch returns the latest recorded GET of a URL that went to an origin or another node, or else zero.
+func (c *recorder) LastFetch(host, target string) (last Fetch) {
 	c.lock.Lock()
 	defer c.lock.Unlock()
-	var latest time.Time
 	for _, g := range []*ring{&c.recentOthers, &c.recentFailures} {
 		for i := range g.slots {
-			if r := &g.slots[i]; r.Target == target && r.Host == host && r.Method == "GET" && r.Kind != Local && r.Start.After(latest) {
-				latest, last = r.Start, Unstored{}
-				if r.Kind == Uncacheable || r.Detail == reason.FirstRequest.String() {
-					d := r.diagnose()
-					last = Unstored{reason.Parse(d.cause), d.status, d.withStatus(d.reason()), d.credential}
-				}
+			r := &g.slots[i]
+			ended := r.Start.Add(r.Duration)
+			isFetch := r.Method == "GET" && r.Kind != Local && r.Kind != Hit
+			if r.Target != target || r.Host != host || !isFetch || !ended.After(last.At) || ended.Before(c.forgottenAt()) {
+				continue
+			}
+			last = Fetch{At: ended, Status: r.Status, Abandoned: r.wasAbandoned()}
+			if r.Kind == Uncacheable || r.Detail == reason.FirstRequest.String() {
+				d := r.diagnose()
+				last.Reason = reason.Parse(d.cause)
+				last.Text = d.withStatus(d.reason())
+				last.Credential = d.credential
 			}
 		}
 	}
 	return last
+}
+
+// forgottenAt returns a time before which a recorded request may not be the last for its URL, because one of
+// the rings has dropped later ones.
+func (c *recorder) forgottenAt() time.Time {
+	if c.recentOthers.droppedUntil.After(c.recentFailures.droppedUntil) {
+		return c.recentOthers.droppedUntil
+	}
+	return c.recentFailures.droppedUntil
 }
 
 // LastRedirectedToItself reports whether the latest recorded GET or HEAD of a URL that was not a hit got a

@@ -173,7 +173,7 @@ func TestTopLists(t *testing.T) {
 		checkEqual(t, "by another host", top("a.tes")["requests"], []Row{})
 		time.Sleep(15 * time.Minute)
 		checkEqual(t, "much later", top("")["requests"], []Row{})
-		checkEqual(t, "remembered reason", b.LastUncacheable("a.test:8080", "/cart").Text+b.LastUncacheable("a.test:8080", "/news").Text, "origin says private")
+		checkEqual(t, "remembered reason", b.LastFetch("a.test:8080", "/cart").Text+b.LastFetch("a.test:8080", "/news").Text, "origin says private")
 	})
 }
 

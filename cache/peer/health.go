@@ -179,6 +179,7 @@ func (p *Peers) recordOutcome(m *member, q *cache.PeerRequest, start time.Time, 
 	if !failed && err == nil {
 		if !resp.Hit {
 			owner.recordSuccess()
+			p.othersOriginHealth.forOrigin(q.Route.Origin).recordSuccess()
 		}
 		return cache.RetryNever
 	}
@@ -230,12 +231,7 @@ func (p *Peers) Observe(r *message.Request, failed bool) {
 
 // FetchedSince reports whether another node has reached the origin for this one since t.
 func (p *Peers) FetchedSince(origin string, t time.Time) bool {
-	for _, m := range p.memberSnapshot.Load().members {
-		if m.originHealth.forOrigin(origin).succeededSince(t) {
-			return true
-		}
-	}
-	return false
+	return p.othersOriginHealth.forOrigin(origin).succeededSince(t)
 }
 
 // Recheck implements cache.Peers.

@@ -58,6 +58,8 @@ type EndpointState struct {
 	Latency    time.Duration // peak EWMA at the last request; a failure counts as at least 1s
 	Share      float64       // fraction of its weight in effect: below 1 in slow start, 0 while down or open
 
+	// ResponseTime is the average wait for the header in the last few successful requests.
+	ResponseTime time.Duration
 	FailingSince time.Time // start of the failures in InRow; zero if there are none
 	// MovesOneClient means that the endpoint refuses one client and serves others, so that client uses another.
 	MovesOneClient bool
@@ -105,6 +107,7 @@ func (p *Pool) State() State {
 			Up: e.healthy, Probed: e.probed, ProbeError: e.probeErr, ProbedAt: e.probedAt, FailedAt: e.failedAt, Since: e.healthChangedAt,
 			Breaker: e.breaker.state.String(), Active: e.inflight, Requests: e.picks, Failures: e.failures, InRow: e.failureStreak.length, LastError: errorText(e.lastErr),
 			Latency: e.latency.value, Share: p.effectiveWeight(now, e) / max(float64(*e.spec.Weight), 1),
+			ResponseTime: e.latency.typical,
 			FailingSince: e.failureStreak.began, LastFault: e.lastFault, ProbeFault: e.probeFault,
 			MovesOneClient: p.movesOneClient(now, e),
 		}

@@ -1,0 +1,62 @@
+package node
+
+// explain_evidence.go explains a miss by the requests that the node has recorded, or says that it has none.
+
+import (
+	"fmt"
+	"time"
+
+	"edgecdn/admin/view"
+	"edgecdn/internal/reason"
+	"edgecdn/request/message"
+)
+
+const (
+	causeUnknown  = "not stored, and no recent GET is recorded, so whether it can be is not known"
+	findOutRemedy = "Request the URL with GET, as edge get does, and explain it again. A HEAD request may store nothing."
+	lostRemedy    = "None needed if it has expired or was purged. If it was evicted, enlarge the cache."
+
+	// markLifetime is how long the cache keeps the reason for not storing a response.
+	markLifetime = time.Minute
+)
+
+// explainRemedy sets e's token and remedy. The cache keeps the reason for not storing a response only briefly, and
+// without the status, so the recent requests explain a plain miss and an error.
+func (ex explainer) explainRemedy(e *view.NodeExplanation, r *message.Request, why reason.Reason) {
+	e.Reason = why.String()
+	if e.Hit {
+		return
+	}
+	e.Remedy = why.Remedy()
+	isPlainMiss := why == reason.URIMiss
+	if !isPlainMiss && !why.Has(reason.LacksTTL) {
+		return
+	}
+	last := ex.view.LastFetch(r.Host, r.Target)
+	age := time.Since(last.At)
+	wasError := last.Status >= 400 && last.Text != ""
+	if !isPlainMiss && (!wasError || age > markLifetime) {
+		return
+	}
+	e.SeenAt = last.At
+	e.LastStatus = last.Status
+	ago := fmt.Sprintf("%v ago", age.Round(time.Second))
+	switch {
+	case last.At.IsZero():
+		e.Why = causeUnknown
+		e.Remedy = findOutRemedy
+	case last.Abandoned:
+		e.Why = "not stored; the client of the last GET gave up before the response, " + ago
+		e.Remedy = "Check with edge origins whether the origin responds, and request the URL again."
+	case last.Text == "":
+		e.Why = "not stored now, although the response to the last GET could be cached, " + ago
+		e.Remedy = lostRemedy
+	default:
+		e.Why = "not stored last time (" + last.Text + "), " + ago
+		e.Reason = last.Reason.String()
+		e.Remedy = last.Reason.Remedy()
+		if wasError && last.Reason.Has(reason.LacksTTL) { // the remedy is meant for pages
+			e.Remedy = ""
+		}
+	}
+}

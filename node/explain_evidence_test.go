@@ -1,0 +1,29 @@
+package node
+
+import (
+	"strings"
+	"testing"
+
+	"edgecdn/admin/view"
+)
+
+func TestExplainSaysOnlyWhatItKnows(t *testing.T) {
+	s := startRuleSite(t, `origins: {web: {url: "WEB"}}
+hosts: [{names: [a.test], origin: web}]`)
+	s.expect("a.test",
+		"GET /broken | X-Say: :status: 500; Cache-Control: > 500",
+		"HEAD /head?q | X-Say: Cache-Control: private > 200")
+	s.awaitRecorded(2)
+	for path, want := range map[string]string{
+		"/broken": "status 500",
+		"/head?q": causeUnknown,
+		"/never":  causeUnknown,
+
+		"/" + strings.Repeat("a", 20_000): "URL is too long to cache",
+	} {
+		e := s.explainer().explain(view.ExplainQuery{URL: "http://a.test" + path})
+		if !strings.Contains(e.Why, want) || strings.Contains(e.Remedy, "max-age") || e.Remedy == "" {
+			t.Errorf("%.20s: got %q with the remedy %q, want %q", path, e.Why, e.Remedy, want)
+		}
+	}
+}
