@@ -59,9 +59,24 @@ func TestNewcomer(t *testing.T) {
 	interruptDemo(t, demo, origin, n.http, strings.Replace(n.http, ".1:", ".3:", 1))
 	demo = startDemo(t, n, again...)
 	edge(t, "get", "--data", n.dataDir, "https://"+n.https+"/") // as a browser would
+	watchFailover(t, demo, n)
 	interruptDemo(t, demo, origin, n.http)
 
 	serveDirectory(t, n)
+}
+
+// watchFailover follows the demo's advice: it stops the shield, and then the origin.
+func watchFailover(t *testing.T, demo *process, n *node) {
+	t.Helper()
+	kills := regexp.MustCompile(`(?m)^  (kill \d+) `).FindAllStringSubmatch(demo.output.String(), -1)
+	if len(kills) != 2 {
+		t.Fatalf("want two programs to stop in:\n%s", demo.output)
+	}
+	for i, program := range []string{"Node iad", "The origin"} {
+		noError(t, exec.Command("sh", "-c", kills[i][1]).Run())
+		demo.awaitOutput(t, program+" has ended")
+		wantAll(t, edge(t, "get", "--data", n.dataDir, "http://"+n.http+"/robots.txt"), `200 OK`)
+	}
 }
 
 // serveDirectory starts n without a configuration file, and requests a page.

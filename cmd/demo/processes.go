@@ -32,16 +32,38 @@ func (d *demo) command(ctx context.Context, program string, args ...string) *exe
 	return cmd
 }
 
+// program is the origin or a node.
+type program struct {
+	title, log string
+	cmd        *exec.Cmd
+	variables  []string // NAME=VALUE
+}
+
+// commandLine returns a shell command that starts the program.
+func (p *program) commandLine() string {
+	var words []string
+	for _, variable := range p.variables {
+		name, value, _ := strings.Cut(variable, "=")
+		words = append(words, name+"="+shellQuote(value))
+	}
+	for _, argument := range p.cmd.Args {
+		words = append(words, shellQuote(argument))
+	}
+	return strings.Join(words, " ")
+}
+
 // processes are the programs that run in the background.
 type processes struct {
-	logDir          string      // the directory for their output
-	onExit          func(error) // called when a program exits
+	logDir          string                // the directory for their output
+	onExit          func(*program, error) // called when a program exits
 	done            sync.WaitGroup
 	processGroupIDs []int
 }
 
 // start runs a program in its own process group, which Ctrl-C does not reach.
-func (p *processes) start(name string, cmd *exec.Cmd) error {
+func (p *processes) start(started *program) error {
+	name, cmd := started.log, started.cmd
+	cmd.Env = append(cmd.Env, started.variables...)
 	log, err := os.Create(filepath.Join(p.logDir, name+".log"))
 	if err != nil {
 		return err
@@ -58,7 +80,8 @@ func (p *processes) start(name string, cmd *exec.Cmd) error {
 	p.done.Go(func() {
 		defer log.Close()
 		cmd.Wait()
-		p.onExit(fmt.Errorf("%s exited unexpectedly (%v). The last lines of %s:\n%s", name, cmd.ProcessState, log.Name(), tail(log.Name())))
+		const format = "%s exited unexpectedly (%v). The last lines of %s:\n%s"
+		p.onExit(started, fmt.Errorf(format, name, cmd.ProcessState, log.Name(), tail(log.Name())))
 	})
 	return nil
 }

@@ -60,7 +60,6 @@ func (d *demo) runSteps(ctx context.Context) error {
 		}
 		fmt.Fprintf(d.out, "%s: %s\n", step.title, strings.ReplaceAll(result, "\n", "\n  "))
 	}
-	d.printNextSteps()
 	return nil
 }
 
@@ -207,9 +206,13 @@ Sample site: http://%s/; its origin: http://%s/_origin/
 Try in another terminal:
   bin/edge get --repeat 2 %s
   bin/edge status%s
+To watch a failover, keep the dashboard open, stop a program, and request the site again:
+  kill %d   # the shield iad: fra then fetches from the origin itself
+  kill %d   # the origin: stored pages are still served, and other requests fail
 Logs are in %s. Ctrl-C stops everything.
 `, dialAddress(first.admin), filepath.Join(d.data, "admin.token"), dialAddress(first.http), dialAddress(d.origin),
-		shellQuote(dialAddress(first.http)+"/robots.txt"), data, d.logs())
+		shellQuote(dialAddress(first.http)+"/robots.txt"), data,
+		d.nodePrograms[1].cmd.Process.Pid, d.originProgram.cmd.Process.Pid, d.logs())
 }
 
 func shellQuote(text string) string {
