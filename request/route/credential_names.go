@@ -66,9 +66,9 @@ var wordsByStart = func() (table [32][32]uint32) {
 // IsCredentialHeader reports whether a header's name, in lower case, is like X-API-Key, X-Session-Id or Remote-User.
 func IsCredentialHeader(name string) bool {
 	switch name {
-	case "accept", "accept-encoding", "accept-language", "cookie", "priority", "referer", "sec-ch-ua",
-		"sec-ch-ua-mobile", "sec-ch-ua-platform", "sec-fetch-dest", "sec-fetch-mode", "sec-fetch-site",
-		"upgrade-insecure-requests":
+	case "accept", "accept-encoding", "accept-language", "cache-control", "connection", "cookie", "host",
+		"if-modified-since", "if-none-match", "priority", "referer", "sec-ch-ua", "sec-ch-ua-mobile",
+		"sec-ch-ua-platform", "sec-fetch-dest", "sec-fetch-mode", "sec-fetch-site", "upgrade-insecure-requests":
 		return false // this only saves time
 	case "user-agent", "sec-fetch-user", "x-playback-session-id", "cmcd-session", "npm-auth-type", "npm-session",
 		"x-nuget-session-id":
@@ -80,6 +80,30 @@ func IsCredentialHeader(name string) bool {
 // IsLoginCookie reports whether a cookie's name is like that of a login.
 func IsLoginCookie(name string) bool {
 	return hasCredentialWord(name, cookieNames) && !GuestsHaveName(name)
+}
+
+// MayHaveLoginCookie reports false if no name in the value of a Cookie header is like that of a login. It is quicker than
+// parsing the header.
+func MayHaveLoginCookie(header string) bool {
+	for header != "" {
+		equals := strings.IndexByte(header, '=')
+		if equals < 0 {
+			return false
+		}
+		end := equals
+		for end > 0 && (header[end-1] == ' ' || header[end-1] == '\t') {
+			end--
+		}
+		if hasCredentialWord(header[:end], cookieNames) {
+			return true
+		}
+		semicolon := strings.IndexByte(header[equals:], ';')
+		if semicolon < 0 {
+			return false
+		}
+		header = header[equals+semicolon+1:]
+	}
+	return false
 }
 
 // GuestsHaveName reports whether guests send a cookie or header of this name too, as they do X-CSRF-Token.

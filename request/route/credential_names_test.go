@@ -42,3 +42,14 @@ func TestEveryCredentialWordIsFound(t *testing.T) {
 		}
 	}
 }
+
+func TestMayHaveLoginCookie(t *testing.T) {
+	for header, want := range map[string]bool{
+		"sid=1": true, "a=b=c;sid\t=1": true, "nameless; session=1": true, ";; a=1; PHPSESSID=": true,
+		"": false, "session": false, "a=session; b=token;": false, "=sid": false,
+	} {
+		if got := MayHaveLoginCookie(header); got != want {
+			t.Errorf("MayHaveLoginCookie(%q) = %t", header, got)
+		}
+	}
+}
