@@ -77,3 +77,22 @@ func differenceFromRecording(e view.NodeExplanation, asked origin.Config, method
 	}
 	return ""
 }
+
+func TestExamplesMeetTheirExpectations(t *testing.T) {
+	examples, _ := filepath.Glob("../deploy/examples/*.yaml")
+	if len(examples) == 0 {
+		t.Fatal("no example was found")
+	}
+	for _, example := range examples {
+		cases, err := config.ReadExpectations("../deploy/examples/tests/" + filepath.Base(example))
+		if err != nil {
+			t.Fatal(err)
+		}
+		o := mustOffline(t, example)
+		for _, want := range cases {
+			if failures, err := o.Check(want); err != nil || failures != nil {
+				t.Error(failures, err)
+			}
+		}
+	}
+}
