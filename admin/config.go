@@ -45,19 +45,25 @@ type Token struct {
 	SHA256 string `yaml:"sha256"`
 	// Permissions of the token. `purge`: URLs, prefixes, hosts and cache tags. `purge:all`: the entire
 	// cache. `read`: metrics, status, profiles, receipts, the masked configuration, the dashboard, `edge
-	// explain`. `requests`: top lists and single requests, with client addresses and URLs.
+	// explain`. `requests`: top lists and single requests, with client addresses and URLs; also
+	// `edge explain`, without the names of files, origins and other tokens.
 	// `history`: only past usage, top lists and problems, which `read` and `requests` include. `config`:
 	// reload, renew certificates, test the webhook, list and revoke tokens. `drain`: drain nodes, take them out of
 	// DNS, lift a fence. `dns`: temporary TXT records. `publish`: upload sites and switch
 	// versions. `publish:previews`: previews only. `preload`:
 	// warm the cache. `measures`: block, maintenance and bypass.
 	Scopes []string `yaml:"scopes"`
-	// Restricts the `purge`, `history`, `measures`, `preload`, `publish` and `publish:previews` scopes to these names or
+	// Restricts the `purge`, `requests`, `history`, `measures`, `preload`, `publish` and `publish:previews` scopes to these names or
 	// wildcards (`*.example.com`), on any port. Other scopes cannot be restricted and need a separate
 	// token. Default: all hosts.
 	Hosts []string `yaml:"hosts"`
 	// Expiry time of the token, such as `2027-01-31T00:00:00Z`. Default: never.
 	Expires string `yaml:"expires"`
+}
+
+// limitableScopes are those that a token with hosts may have.
+var limitableScopes = []Scope{
+	ScopePurge, ScopeRequests, ScopeHistory, ScopePublish, ScopePreviews, ScopeMeasures, ScopePreload,
 }
 
 const (
@@ -128,7 +134,7 @@ func (t Token) validate(report func(path, problem string)) {
 	for i, scope := range t.Scopes {
 		if !slices.Contains(allScopes, Scope(scope)) {
 			report(fmt.Sprintf("scopes[%d]", i), fmt.Sprintf("%.80q is not a valid scope: choose from %s", scope, scopeNames()))
-		} else if len(t.Hosts) > 0 && !slices.Contains([]Scope{ScopePurge, ScopeHistory, ScopePublish, ScopePreviews, ScopeMeasures, ScopePreload}, Scope(scope)) {
+		} else if len(t.Hosts) > 0 && !slices.Contains(limitableScopes, Scope(scope)) {
 			report(fmt.Sprintf("scopes[%d]", i), fmt.Sprintf("%s cannot be limited to hosts: remove hosts, or use a separate token for %s", scope, scope))
 		}
 	}

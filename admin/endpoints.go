@@ -49,7 +49,7 @@ func (s *Server) endpoints() []endpoint {
 		{method: "GET", path: "/v1/live", scopes: read, handle: s.watchOverview},
 		{method: "GET", path: "/v1/history", scopes: []Scope{ScopeRead, ScopeHistory}, handle: s.serveHistory},
 		{method: "GET", path: "/v1/tail", scopes: []Scope{ScopeRequests}, handle: s.tail},
-		{method: "POST", path: "/v1/explain", scopes: read, handle: s.explain},
+		{method: "POST", path: "/v1/explain", scopes: []Scope{ScopeRead, ScopeRequests}, handle: s.explain},
 		{method: "POST", path: "/v1/probe", scopes: config, handle: s.probe},
 		{method: "GET", path: "/metrics", scopes: read, handle: metrics},
 		{method: "GET", path: "/v1/openapi.json", scopes: read, handle: s.openapi},

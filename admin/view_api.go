@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"edgecdn/admin/view"
+	"edgecdn/internal/authority"
 	"edgecdn/internal/typed"
 	"edgecdn/request/measure"
 )
@@ -90,6 +91,12 @@ func (s *Server) tail(w http.ResponseWriter, r *http.Request) {
 		writeError(w, http.StatusBadRequest, err)
 		return
 	}
+	if filter.Host != "" && !s.authorizeHost(w, r, strings.ToLower(filter.Host)) {
+		return
+	}
+	if hosts := credentialOf(r).hosts; len(hosts) > 0 {
+		filter.AllowedHosts = hosts
+	}
 	v := s.viewOrError(w)
 	if v == nil {
 		return
@@ -99,17 +106,36 @@ func (s *Server) tail(w http.ResponseWriter, r *http.Request) {
 		writeError(w, http.StatusBadRequest, err)
 		return
 	}
-	s.streamPolledEvents(w, r, []Scope{ScopeRequests}, follow > 0, func() any { return tail.Poll(r.Context()) })
+	next := func() any { return tail.Poll(r.Context()) }
+	if filter.AllowedHosts != nil && filter.ID != "" && follow == 0 {
+		batch := tail.Poll(r.Context())
+		if len(batch.Requests) == 0 {
+			writeProblem(w, http.StatusNotFound, "no recent request of the token's hosts has this ID")
+			return
+		}
+		next = func() any { return batch }
+	}
+	s.streamPolledEvents(w, r, []Scope{ScopeRequests}, follow > 0, next)
 }
 
 // streamPolledEvents sends the result of next as an event. If repeat is set, it does so every second,
-// until the client disconnects or its token no longer has all the scopes.
+// until the client disconnects or its token no longer has all the scopes and the same hosts.
 func (s *Server) streamPolledEvents(w http.ResponseWriter, r *http.Request, scopes []Scope, repeat bool, next func() any) {
+	if c := credentialOf(r); len(c.hosts) > 0 {
+		if !s.tenantStreams.acquire(c) {
+			s.refuseTenantStream(w)
+			return
+		}
+		defer s.tenantStreams.release(c)
+	}
 	s.viewStreamLimit.serve(w, r, func(out *eventStream) {
 		if slices.Contains(scopes, ScopeRequests) {
 			s.audit.record(out.cred, r, "view requests", http.StatusOK, "shown")
 		}
-		lost := func(scope Scope) bool { return s.reauthorize(out.cred, time.Now(), scope) == nil }
+		lost := func(scope Scope) bool {
+			current := s.reauthorize(out.cred, time.Now(), scope)
+			return current == nil || !slices.Equal(current.hosts, out.cred.hosts)
+		}
 		for !slices.ContainsFunc(scopes, lost) {
 			data, err := json.Marshal(next())
 			if err != nil || !out.write("data: "+string(data)+"\n\n") || !repeat || !view.WaitForSecond(r.Context(), pollOffset) {
@@ -138,10 +164,18 @@ func (s *Server) explain(w http.ResponseWriter, r *http.Request) {
 	if v == nil {
 		return
 	}
-	explanation, err := v.Explain(r.Context(), q)
+	parsed, err := q.Parse()
 	if err != nil {
 		writeError(w, http.StatusBadRequest, err)
 		return
+	}
+	host, _ := authority.Parse(parsed.Authority, parsed.Scheme) // no token with hosts covers an invalid Host header
+	if !s.authorizeHost(w, r, host) {
+		return
+	}
+	explanation, _ := v.Explain(r.Context(), q) // q is valid
+	if c := credentialOf(r); !c.hasAnyScope([]Scope{ScopeRead}) {
+		explanation = explanation.For(view.Tenant{Name: c.name, Covers: c.coversHost})
 	}
 	writeJSON(w, http.StatusOK, explanation)
 }

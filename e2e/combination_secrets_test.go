@@ -45,7 +45,7 @@ func (r *comboRound) addAdminTokens(n *clusterNode, settings yamlBlock) {
 	noError(r.t, os.WriteFile(filepath.Join(n.dataDir, admin.TokenFile), []byte(operator), 0o600))
 	r.customerTokens = append(r.customerTokens, customer)
 	settings.add(`admin: {tokens: [{name: operator, sha256: %q, scopes: [purge, "purge:all", read, requests, config, drain, publish, measures]},
-		{name: customer, sha256: %q, scopes: [history, purge, preload, measures], hosts: [site%02d.test, "*.site%02[3]d.test"]}]}`,
+		{name: customer, sha256: %q, scopes: [history, requests, purge, preload, measures], hosts: [site%02d.test, "*.site%02[3]d.test"]}]}`,
 		operatorHash, customerHash, r.customer())
 }
 
@@ -76,14 +76,14 @@ func (r *comboRound) checkCustomer() {
 			_, text := r.callAsCustomer(i, "GET", allHistory, "")
 			return strings.Contains(text, own.hostname()) && !strings.Contains(text, `"missing"`)
 		})
-		for _, path := range []string{allHistory, "/v1/purges?limit=100", "/v1/preloads", "/v1/measures"} {
+		for _, path := range []string{allHistory, "/v1/purges?limit=100", "/v1/preloads", "/v1/measures", "/v1/tail?recent=1000"} {
 			status, text := r.callAsCustomer(i, "GET", path, "")
 			if found := regexp.MustCompile(`[\w-]+\.test`).FindString(strings.ReplaceAll(text, own.name+".test", "")); status != http.StatusOK || found != "" {
 				report(fmt.Sprintf("%s on %s: status %d and the host %q, want 200 and no other host", path, n.name, status, found), text)
 			}
 		}
 		for _, call := range [][3]string{
-			{"GET", "/v1/history?since=1h&host=" + other}, {"GET", "/v1/tail"}, {"POST", "/v1/explain", `{"url": "` + other + `"}`},
+			{"GET", "/v1/history?since=1h&host=" + other}, {"GET", "/v1/tail?host=" + other}, {"POST", "/v1/explain", `{"url": "` + other + `"}`},
 			{"POST", "/v1/purges", `{"hosts": ["` + other + `"]}`}, {"POST", "/v1/preloads", `{"urls": ["https://` + other + `/"]}`},
 			{"POST", "/v1/measures", `{"kind": "maintenance", "host": "` + other + `", "for": "1s"}`},
 		} {

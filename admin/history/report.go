@@ -110,6 +110,10 @@ func (s *scan) addAnswer(node string, a *answer) {
 	}
 	for name, list := range s.top {
 		for _, row := range a.Top[name] {
+			if len(s.query.AllowedHosts) > 0 {
+				row.Key = view.WithoutPosition(row.Key)
+				row.Why = view.WithoutPosition(row.Why)
+			}
 			list.add(row)
 		}
 	}

@@ -90,4 +90,9 @@ function draw({ summary, nodes }, note) {
 }
 
 /** @type {import("./session.js").Screen} */
-export const url = { scope: "read", enter, snapshot: true, forms: { explain: submit } };
+export const url = {
+  get scope() { return may("requests") ? "requests" : "read"; },
+  enter,
+  snapshot: true,
+  forms: { explain: submit },
+};

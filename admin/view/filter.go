@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"edgecdn/internal/authority"
 	"edgecdn/internal/typed"
 )
 
@@ -19,6 +20,8 @@ const filterFieldBytesMax = textBytesMax
 
 // Filter selects requests. The zero value selects all.
 type Filter struct {
+	// AllowedHosts has the names and wildcards to which the token is limited, if any.
+	AllowedHosts         []string `json:",omitempty"`
 	Host                 string
 	Path                 string // a prefix of the target
 	ID                   string
@@ -93,6 +96,9 @@ func (f *Filter) setOutcome(text string) error {
 }
 
 func (f *Filter) matches(s *Summary) bool {
+	if f.AllowedHosts != nil && !authority.MatchesAny(f.AllowedHosts, s.Host) {
+		return false
+	}
 	return s.Duration >= f.Slower && (f.Kinds == 0 || f.Kinds&(1<<s.Kind) != 0) && f.matchesStatus(s.Status) &&
 		(f.ID == "" || f.ID == s.ID) && strings.HasPrefix(s.Target, f.Path) &&
 		MatchesHost(f.Host, s.Route, s.Host) && f.matchesClient(s.Client)

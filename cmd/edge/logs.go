@@ -32,7 +32,7 @@ type logsCmd struct {
 
 // Help implements kong.HelpProvider.
 func (c *logsCmd) Help() string {
-	return `Works without an access log: each node keeps its latest requests in memory, and a sample of its hits. Needs a token with the requests scope.
+	return `Works without an access log: each node keeps its latest requests in memory, and a sample of its hits. Needs a token with the requests scope. A token with hosts sees only their requests.
 
 Examples:
 

@@ -40,7 +40,7 @@ Examples:
 type tokenNewCmd struct {
 	Name    string        `arg:"" help:"Name that identifies the token in edge.yaml, logs and receipts."`
 	Scope   []string      `required:"" placeholder:"SCOPE" help:"Scope to grant: purge, purge:all, preload, publish, publish:previews, read, requests, history, config, measures, drain or dns; may be repeated."`
-	Host    []string      `placeholder:"HOST" help:"Limit the purge, history, measures, preload and publish scopes to this host or wildcard, such as *.example.com; may be repeated."`
+	Host    []string      `placeholder:"HOST" help:"Limit the purge, requests, history, measures, preload and publish scopes to this host or wildcard, such as *.example.com; may be repeated."`
 	Expires time.Duration `placeholder:"TIME" help:"Expire the token after this time, such as 720h. Default: never."`
 	Data    string        `env:"EDGE_DATA" default:"./data" placeholder:"DIR" help:"Data directory of a local node, to print the entry that keeps its generated token valid."`
 }
@@ -121,7 +121,7 @@ func (c *tokenNewCmd) run(stdout io.Writer, now time.Time) error {
 	if add.Expires != "" {
 		fmt.Fprintf(&lines, "      expires: %q\n", add.Expires)
 	}
-	_, err := fmt.Fprintf(stdout, "token: %s\n\nFor edge.yaml:\n\nadmin:\n  tokens:\n%s\nUse it with --token, or in EDGE_TOKEN.\n", token, &lines)
+	_, err := fmt.Fprintf(stdout, "token: %s\n\nFor edge.yaml, or a file that it includes:\n\nadmin:\n  tokens:\n%s\nUse it with --token, or in EDGE_TOKEN.\n", token, &lines)
 	return err
 }
 

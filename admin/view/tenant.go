@@ -1,0 +1,146 @@
+package view
+
+// tenant.go reduces requests and explanations to what a token for some hosts may see. The node that is asked does
+// this, after the other nodes have answered, so it does not depend on their release. The results are built field by
+// field, so that a new field stays hidden until it is added here.
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+
+	"edgecdn/internal/authority"
+)
+
+const (
+	// hidden replaces the name of an origin or endpoint, which may be another site's, or of another token.
+	hidden = "(hidden)"
+	// Tails for some hosts get at most half of a node's watches, and those for the same hosts an eighth. A watch
+	// outlasts its stream, so the limits on streams do not suffice.
+	tenantWatchesMax     = watchesMax / 2
+	sameTenantWatchesMax = watchesMax / 8
+)
+
+// hasRoomFor reports whether a node with these watches accepts another with the filter f.
+func hasRoomFor(f *Filter, watches []*watch) bool {
+	tenants, same := 0, 0
+	for _, w := range watches {
+		if w.filter.AllowedHosts != nil {
+			tenants++
+		}
+		if slices.Equal(w.filter.AllowedHosts, f.AllowedHosts) {
+			same++
+		}
+	}
+	withinShare := f.AllowedHosts == nil || (tenants < tenantWatchesMax && same < sameTenantWatchesMax)
+	return withinShare && len(watches) < watchesMax
+}
+
+// forTenant returns a node's answer without the requests of other hosts. A node that has not applied the filter also
+// counts such requests, and may have left out the tenant's in their favour.
+func (a tailResponse) forTenant(hosts []string) tailResponse {
+	own := tailResponse{Refused: a.Refused, OnlyAllowed: a.OnlyAllowed}
+	if a.OnlyAllowed {
+		own.Matched = a.Matched
+	}
+	for _, e := range a.Entries {
+		if authority.MatchesAny(hosts, e.Host) {
+			own.Entries = append(own.Entries, e.forTenant())
+		}
+	}
+	return own
+}
+
+func (e *Entry) forTenant() Entry {
+	own := Entry{
+		Time: e.Time, ID: e.ID, Trace: e.Trace, Client: e.Client, Method: e.Method, Scheme: e.Scheme, Host: e.Host,
+		Target: e.Target, Protocol: e.Protocol, Status: e.Status, Bytes: e.Bytes, MS: e.MS, Kind: e.Kind,
+		Outcome: e.Outcome, Why: WithoutPosition(e.Why), Aborted: e.Aborted, Agent: e.Agent,
+		Referrer: e.Referrer, Origin: hide(e.Origin), FetchMS: e.FetchMS, Tries: e.Tries,
+	}
+	for _, try := range e.TryList {
+		own.TryList = append(own.TryList, Attempt{Endpoint: hidden, Status: try.Status, Error: try.Error, MS: try.MS})
+	}
+	return own
+}
+
+func hide(name string) string {
+	if name == "" {
+		return ""
+	}
+	return hidden
+}
+
+// WithoutPosition removes what ReasonWithPosition has added.
+func WithoutPosition(why string) string {
+	start, _, found := strings.Cut(why, bypassIsSet+" at ")
+	if !found {
+		return why
+	}
+	return start + bypassIsSet + strings.Repeat(")", strings.Count(start, "("))
+}
+
+// A Tenant is a token that may not read the configuration.
+type Tenant struct {
+	Name   string
+	Covers func(host string) bool
+}
+
+// For returns what a tenant may see of the explanation of one of its URLs.
+func (e *Explanation) For(t Tenant) *Explanation {
+	own := &Explanation{Summary: e.Summary.forTenant(t)}
+	for _, n := range e.Nodes {
+		own.Nodes = append(own.Nodes, n.forTenant(t))
+	}
+	return own
+}
+
+var (
+	// routeOrRule matches the part of a line of Rules that is the same wherever the host is written.
+	routeOrRule = regexp.MustCompile(`^hosts\[\d+\]\.(\w+\[\d+\])`)
+	loginOrigin = regexp.MustCompile(`if origin \S+ allows`)
+)
+
+func (n *NodeExplanation) forTenant(t Tenant) NodeExplanation {
+	own := NodeExplanation{
+		Node: n.Node, Hit: n.Hit, Action: loginOrigin.ReplaceAllString(n.Action, "if the login service allows"),
+		Why: WithoutPosition(n.Why), Reason: n.Reason, Remedy: n.Remedy, URL: n.URL, Route: n.Route, Status: n.Status,
+		Location: n.Location, Target: n.Target, Bypass: n.Bypass, Note: n.Note, Image: n.Image, Vary: n.Vary,
+		Variants: n.Variants,
+	}
+	if firstName, pattern, _ := strings.Cut(n.Route, " "); !t.Covers(firstName) {
+		own.Route = pattern
+	}
+	for _, rule := range n.Rules {
+		if found := routeOrRule.FindStringSubmatch(rule); found != nil {
+			own.Rules = append(own.Rules, found[1])
+		}
+	}
+	// Hosts may share their responses, which are then stored under one of their names.
+	isOwnKey := len(n.Key) > 0 && t.Covers(hostOfURL(n.Key[0]))
+	if isOwnKey {
+		own.Key = n.Key[:1] // the other lines may hold values from the configuration
+	} else if len(n.Key) > 0 {
+		own.Key = []string{hidden}
+	}
+	if n.Copy != nil {
+		own.Copy = new(*n.Copy)
+		if !isOwnKey {
+			own.Copy.Groups = nil
+		}
+	}
+	for _, p := range n.Purges {
+		if p.Actor != t.Name {
+			kind, _, _ := strings.Cut(p.What, " ")
+			p = Purge{Time: p.Time, Actor: hidden, What: kind, Soft: p.Soft}
+		}
+		own.Purges = append(own.Purges, p)
+	}
+	return own
+}
+
+func hostOfURL(url string) string {
+	_, rest, _ := strings.Cut(url, "://")
+	host, _, _ := strings.Cut(rest, "/")
+	return host
+}
