@@ -106,7 +106,7 @@ func (n *NodeExplanation) forTenant(t Tenant) NodeExplanation {
 		Node: n.Node, Hit: n.Hit, Action: loginOrigin.ReplaceAllString(n.Action, "if the login service allows"),
 		Why: WithoutPosition(n.Why), Reason: n.Reason, Remedy: n.Remedy, URL: n.URL, Route: n.Route, Status: n.Status,
 		Location: n.Location, Target: n.Target, Bypass: n.Bypass, Note: n.Note, Image: n.Image, Vary: n.Vary,
-		Variants: n.Variants,
+		Variants: n.Variants, Prefetch: n.Prefetch,
 	}
 	if firstName, pattern, _ := strings.Cut(n.Route, " "); !t.Covers(firstName) {
 		own.Route = pattern
