@@ -22,6 +22,7 @@ const (
 		output file {dir}/access.log
 	}
 	root * {dir}/../www
+	header Cache-Control max-age=3600
 	file_server
 }
 `

@@ -129,7 +129,7 @@ Figures that vary between runs have two or three significant digits. Ratios are 
 
 // topicPageOrder come first on the page, in this order.
 var topicPageOrder = []string{
-	"visits", "shop", "gallery", "workload", "offload", "cookies", "network", "failover", "neighbours",
+	"visits", "journeys", "shop", "gallery", "workload", "offload", "cookies", "network", "failover", "neighbours",
 	"http1", "http1-tls", "http2", "http3",
 	"disk", "disk-tls", "visitor", "browser", "miss", "pass", "pass-tls", "pass-h2", "handshakes", "origin-handshakes",
 	"overload", "uplink", "live", "burst", "latency", "heap", "large", "idle", "layer4-tcp", "layer4-udp", "dns", "steering",
@@ -159,7 +159,7 @@ func loadResults(dir string) ([]*result, error) {
 }
 
 // manualTopics have their tables in the manual. The other tables are in othersFile.
-var manualTopics = []string{"visits", "shop", "gallery", "workload", "offload", "large", "small-machines"}
+var manualTopics = []string{"visits", "journeys", "shop", "gallery", "workload", "offload", "large", "small-machines"}
 
 // othersFile is the page in the directory of results.
 const othersFile = "README.md"

@@ -38,6 +38,7 @@ func allBenchmarkTopics(s *suite) []*benchmarkTopic {
 	size1kB, size100kB := sizes[0], sizes[2]
 	return []*benchmarkTopic{
 		{name: "visits", title: "A visit to a page", note: visitsNote, customMeasure: measureVisits},
+		{name: "journeys", title: "Later pages, and a returning visitor", customMeasure: measureJourneys},
 		{name: "shop", title: "A shop's page with images", customMeasure: measureShop},
 		{name: "gallery", title: "The first visit to a gallery", customMeasure: measureGallery},
 		{name: "workload", title: "A whole node's traffic", customMeasure: measureWorkload},

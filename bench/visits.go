@@ -44,12 +44,13 @@ type visitSetup struct {
 	name                    string
 	others                  []string
 	protocol, initialWindow int
+	hostConfig              string // further settings of edge's host
 }
 
 var (
-	overHTTP3       = visitSetup{"HTTP/3", []string{viaNgtcp2, viaCaddy}, 3, 0}
-	overHTTP2       = visitSetup{"HTTP/2", []string{viaNginx}, 2, 0}
-	withLargeWindow = visitSetup{"HTTP/2, initcwnd 32", []string{viaNginx}, 2, 32}
+	overHTTP3       = visitSetup{name: "HTTP/3", others: []string{viaNgtcp2, viaCaddy}, protocol: 3}
+	overHTTP2       = visitSetup{name: "HTTP/2", others: []string{viaNginx}, protocol: 2}
+	withLargeWindow = visitSetup{name: "HTTP/2, initcwnd 32", others: []string{viaNginx}, protocol: 2, initialWindow: 32}
 )
 
 // visitCase describes the rows that one series of measurements gives.
@@ -139,7 +140,10 @@ func (s *suite) compareSites(ctx context.Context, c *visitCase, setup visitSetup
 		}
 		defer l.Close()
 		defer s.stopProcessesFrom(len(s.processes))
-		sites[srv] = &site{server: srv, link: l, protocol: setup.protocol, assets: assets}
+		sites[srv] = &site{server: srv, link: l, protocol: setup.protocol, assets: assets, hostConfig: setup.hostConfig}
+		if srv.name == viaNginx { // Debian's has no HTTP/3
+			sites[srv].protocol = 2
+		}
 		if err := s.startSite(ctx, sites[srv]); err != nil {
 			return nil, fmt.Errorf("%s: %w", srv.name, err)
 		}

@@ -18,6 +18,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -134,21 +135,31 @@ func (s *suite) newBrowser() (*browser, error) {
 		"nice", program, "--headless", "--no-sandbox", "--disable-gpu", "--no-first-run", "--no-proxy-server", "--disable-background-networking",
 		"--disable-component-update", "--disable-sync", "--enable-logging=stderr",
 		"--origin-to-force-quic-on=" + siteName + ":1", // an unused port: this only lets QUIC accept a private CA for the host
-		"--ignore-certificate-errors-spki-list=" + base64.StdEncoding.EncodeToString(key[:]), "file://" + s.dir + "/start.html",
+		"--ignore-certificate-errors-spki-list=" + base64.StdEncoding.EncodeToString(key[:]),
 	}}, errors.Join(os.WriteFile(s.dir+"/resolv.conf", []byte("nameserver 127.0.0.1\n"), 0o644), os.WriteFile(s.dir+"/start.html", []byte(startPage), 0o644))
 }
 
-// load returns the milliseconds until the site's page is ready, and until it is loaded.
-func (b *browser) load(ctx context.Context, w *site) ([]float64, error) {
+// command returns the command that starts Chromium with a new profile, and with further arguments.
+func (b *browser) command(ctx context.Context, args ...string) (*exec.Cmd, error) {
 	profile, err := os.MkdirTemp(b.dir, "chromium-")
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, "unshare", append(b.args, "--user-data-dir="+profile)...)
+	cmd := exec.CommandContext(ctx, "unshare", slices.Concat(b.args, []string{"--user-data-dir=" + profile}, args)...)
 	cmd.Env = append(os.Environ(), "TMPDIR="+b.dir)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	const preloading = `{"net": {"network_prediction_options": 0}}` // on, as in Chrome; Debian turns it off
+	return cmd, errors.Join(os.Mkdir(profile+"/Default", 0o700), os.WriteFile(profile+"/Default/Preferences", []byte(preloading), 0o600))
+}
+
+// load returns the milliseconds until the site's page is ready, and until it is loaded.
+func (b *browser) load(ctx context.Context, w *site) ([]float64, error) {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	cmd, err := b.command(ctx, "file://"+b.dir+"/start.html")
+	if err != nil {
+		return nil, err
+	}
 	log, err := cmd.StderrPipe()
 	if err != nil {
 		return nil, err
