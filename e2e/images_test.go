@@ -322,7 +322,7 @@ hosts:
 	awaitWebP := func(width int) {
 		t.Helper()
 		const hurry = "xargs -n 1 chrt -a -o -p 0 </sys/fs/cgroup/system.slice/edge.service/cgroup.procs || true; "
-		script := fmt.Sprintf("curl -sI -H 'Accept: image/webp' 'http://10.0.0.5/a.jpg?w=%d'", width)
+		script := fmt.Sprintf("curl -s -o /dev/null -D - -H 'Accept: image/webp' 'http://10.0.0.5/a.jpg?w=%d'", width)
 		eventuallyWithin(t, 2*time.Minute, "the image is converted", func() bool {
 			return strings.Contains(m.run(t, "/", hurry+script), "image/webp")
 		})
