@@ -64,8 +64,9 @@ func (s *suite) preload(ctx context.Context, w *site) error {
 		}
 		args = append(args, "https://"+siteName+path)
 	}
+	args = append(args, "https://"+siteName+samplePagePath)
 	return w.link.Far.Do(func() error {
-		out, err := exec.CommandContext(ctx, s.edgePath, append(args, "https://"+siteName+samplePagePath)...).CombinedOutput()
+		out, err := exec.CommandContext(ctx, s.edgePath, args...).CombinedOutput()
 		if err != nil {
 			return fmt.Errorf("edge preload: %w: %s", err, out)
 		}

@@ -54,21 +54,23 @@ func TestImageCopiesLookAlikeInChromium(t *testing.T) {
 		originals[name+".jpg"] = imagestest.WithProfile(originals["plain.jpg"], profile)
 		originals[name+".png"] = imagestest.WithProfile(originals["plain.png"], profile)
 	}
+	originals["screenshot.png"] = imagestest.WithChunk(originals["plain.png"], "cICP", []byte{12, 13, 0, 1})
 	for orientation := 2; orientation <= 8; orientation++ {
 		originals[fmt.Sprintf("turn%d.jpg", orientation)] = imagestest.Turned(originals["plain.jpg"], orientation)
 	}
 	files := []string{"index.html", "<!doctype html>"}
 	for name, file := range originals {
-		files = append(files, name, string(file), "original/"+name, string(file), "same/"+name, string(file))
+		files = append(files, "webp/"+name, string(file), "original/"+name, string(file), "same/"+name, string(file))
 	}
 	n, _ := startImageNode(t, siteDir(t, files...), `    routes:
       - {path: /original/*, cache: {images: {}}}
+      - {path: /webp/*, cache: {images: {formats: [webp], widths: [320]}}}
       - {path: /same/*, cache: {images: {widths: [320]}}}
 `)
 	c := newClient(t, n, "h1")
 	var copies []string
 	for name := range originals {
-		copies = append(copies, "/"+name, "/"+name+"?w=320", "/same/"+name+"?w=320")
+		copies = append(copies, "/webp/"+name, "/webp/"+name+"?w=320", "/same/"+name+"?w=320")
 	}
 	for some := range slices.Chunk(copies, 12) { // a command's time is limited
 		n.runScript(t, 0, "edge preload '"+c.baseURL+strings.Join(some, "' '"+c.baseURL)+"'")

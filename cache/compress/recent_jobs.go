@@ -26,7 +26,7 @@ type demand int
 const (
 	firstDemand     demand = iota // in RetrySeconds
 	duplicateDemand               // it says nothing new
-	// repeatedDemand is the third duplicate. A crawler causes one or two, because several widths are rounded to the same.
+	// repeatedDemand is the third duplicate. A crawler causes one or two, whose widths are rounded to the same.
 	repeatedDemand
 )
 

@@ -171,7 +171,8 @@ func preloadTable(r *preload.Receipt) string {
 	fmt.Fprintln(w)
 	for _, s := range r.Sites {
 		fmt.Fprintf(w, "%s\t%d of %d\t%d\t%d\t%d\t%s",
-			cmp.Or(s.Name, "-"), s.Stored+s.Cached+s.Failed, r.URLs, s.Stored, s.Cached, s.Failed, formatBytesSI(s.Bytes))
+			cmp.Or(s.Name, "-"), s.Stored+s.Cached+s.Failed, r.URLs,
+			s.Stored, s.Cached, s.Failed, formatBytesSI(s.Bytes))
 		if hasImages {
 			fmt.Fprintf(w, "\t%d of %d", s.ImageCopies.Stored, s.ImageCopies.Stored+s.ImageCopies.Missing)
 		}

@@ -18,8 +18,8 @@ import (
 // confinedFlag makes the test program run reportConfinedCalls with the next argument.
 const confinedFlag = "--confined"
 
-// reportConfinedCalls confines this process as a worker does, and prints the result of each call. The test, which is its
-// parent, stands for the node. The signal 0 tests only the permission.
+// reportConfinedCalls confines this process as a worker does, and prints the result of each call. The test, which
+// is its parent, stands for the node. The signal 0 tests only the permission.
 func reportConfinedCalls(file string) {
 	node := os.Getppid()
 	if err := forbidSystemCalls(); err != nil {
