@@ -20,7 +20,8 @@ func TestOversizedKeyOrHeaderIsPassed(t *testing.T) {
 		header       []string        // response headers
 		status       [2]string
 	}{
-		{"target", "/" + long, nil, nil, [2]string{"edge; fwd=request", "edge; fwd=request"}},
+		{"target", "/" + long, nil, nil,
+			[2]string{"edge; fwd=request; detail=url-too-long", "edge; fwd=request; detail=url-too-long"}},
 		{"header", "/a", nil, []string{"X-Long", strings.Repeat(long, 4)},
 			[2]string{"edge; fwd=uri-miss; detail=store-full", "edge; fwd=uri-miss; detail=hit-for-miss"}},
 		{"variant", "/a", []message.Field{{"cookie", long}}, []string{"Vary", "Cookie"},
