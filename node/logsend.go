@@ -4,7 +4,6 @@ package node
 
 import (
 	"cmp"
-	"context"
 	"io"
 	"path/filepath"
 	"time"
@@ -20,8 +19,6 @@ const (
 	logsLateAfter = 5 * time.Minute
 	// logDropShownFor is how long a dropped line is a problem.
 	logDropShownFor = 5 * time.Minute
-	// lastLogsWait limits the delivery by a node that stops. Its disk may not outlast it.
-	lastLogsWait = 3 * time.Second
 )
 
 func (n *node) newLogSender(cfg *config.Config) {
@@ -38,12 +35,10 @@ func (n *node) logSpool(cfg *config.Config) io.WriteCloser {
 	return n.logSender.Writer()
 }
 
-// sendLastLogs runs after the last request of the node.
+// sendLastLogs runs after the last request of the node, whose disk may not outlast it.
 func (n *node) sendLastLogs() {
-	n.tasks.logs.stop()
-	ctx, cancel := context.WithTimeout(n.tasks.ctx, lastLogsWait)
-	defer cancel()
-	n.logSender.Flush(ctx)
+	n.tasks.logs.cancel()
+	n.logSender.Flush(n.tasks.ctx)
 }
 
 func logDeliveryProblems(destinations []logsend.State, now time.Time) (all []view.Problem) {

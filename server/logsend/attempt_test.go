@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -273,6 +274,28 @@ func TestStopLetsADeliveryFinish(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestSlowDestinationDelaysNoOtherInAStop(t *testing.T) {
+	inBubble(t, func(t *testing.T, f *fixture) {
+		f.delay = 2 * time.Second
+		s := f.process()
+		f.write(s, numbered(0, 5))
+		_ = s.Writer().Close()
+		stop := f.run(s)
+		synctest.Wait()
+		f.write(s, numbered(5, 10))
+		_ = s.Writer().Close()
+		var stopping sync.WaitGroup
+		stopping.Go(stop)
+		synctest.Wait()
+		stopping.Go(func() { s.Flush(t.Context()) })
+		synctest.Wait()
+		f.want("bucket", numbered(0, 10))
+		stopping.Wait()
+		f.want("collector", numbered(0, 10))
+		f.wantEmptySpool()
+	})
 }
 
 func TestRetryAfterIsObeyedWithinALimit(t *testing.T) {

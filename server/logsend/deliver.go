@@ -27,6 +27,7 @@ type destination struct {
 	stats     Stats
 	collector collector
 	wake      chan struct{}
+	turn      chan struct{} // capacity 1; full while Run or Flush sends to the destination
 
 	// Sender.mu guards these.
 	trouble     Trouble
@@ -40,7 +41,14 @@ type delivery struct {
 	triedAt  uint64 // on the collector's clock: when the latest attempt ended, or the first began
 }
 
+// takeTurn waits until nothing else sends to the destination.
+func (d *destination) takeTurn() (release func()) {
+	d.turn <- struct{}{}
+	return func() { <-d.turn }
+}
+
 func (s *Sender) serve(w work, d *destination) {
+	defer d.takeTurn()()
 	ctx := w.ctx
 	backoff := backoffMin
 	for ctx.Err() == nil {

@@ -30,6 +30,8 @@ const (
 	// finishWait is how long a request may go on after Run was told to stop. Otherwise the next process would repeat
 	// it, and few collectors read Idempotency-Key.
 	finishWait = 10 * time.Second
+	// flushWait is each destination's time in Flush.
+	flushWait = 3 * time.Second
 )
 
 // Origins sends requests to the configured origins.
@@ -86,6 +88,7 @@ type Sender struct {
 	bytesMax     int64
 	log          *slog.Logger
 
+	scanning sync.Mutex
 	mu       sync.Mutex // never held during I/O
 	segments []*segment // oldest first; only scan replaces it
 }
@@ -97,7 +100,8 @@ func New(cfg Config, log *slog.Logger) *Sender {
 	// The random part keeps apart nodes that have the same name and start together.
 	s.writer.process = cfg.Node + "-" + time.Now().UTC().Format("20060102T150405") + "." + rand.Text()[:8]
 	for _, d := range cfg.Destinations {
-		s.destinations = append(s.destinations, &destination{Destination: d, wake: make(chan struct{}, 1)})
+		to := &destination{Destination: d, wake: make(chan struct{}, 1), turn: make(chan struct{}, 1)}
+		s.destinations = append(s.destinations, to)
 	}
 	return s
 }
@@ -147,21 +151,27 @@ func (s *Sender) scanRegularly(ctx context.Context) {
 	}
 }
 
-// Flush delivers what it can until ctx ends, without repeating a failure. Run must not be running.
+// Flush delivers what it can in flushWait, without repeating a failure. Run must have been told to stop. Each
+// destination waits only for its own requests from Run, because the process may be killed before a slow one has finished.
 func (s *Sender) Flush(ctx context.Context) {
 	if len(s.destinations) == 0 || s.scan() != nil {
 		return
 	}
 	var senders sync.WaitGroup
 	for _, d := range s.destinations {
-		senders.Go(func() {
-			if _, ok := s.deliverAll(work{ctx, ctx}, d); !ok {
-				s.log.Warn("access logs remain for the next start", "origin", d.Origin, "dir", s.writer.dir)
-			}
-		})
+		senders.Go(func() { s.flushTo(ctx, d) })
 	}
 	senders.Wait()
 	_ = s.scan() // removes the receipts, as the next start would
+}
+
+func (s *Sender) flushTo(ctx context.Context, d *destination) {
+	defer d.takeTurn()()
+	ctx, cancel := context.WithTimeout(ctx, flushWait)
+	defer cancel()
+	if _, ok := s.deliverAll(work{ctx, ctx}, d); !ok {
+		s.log.Warn("access logs remain for the next start", "origin", d.Origin, "dir", s.writer.dir)
+	}
 }
 
 // States describes the destinations.

@@ -27,8 +27,10 @@ const (
 // spoolLimit leaves half of the space that the spool could take to purges and published sites.
 func spoolLimit(used, free int64) int64 { return min(spoolBytesMax, max(spoolBytesMin, (used+free)/2)) }
 
-// scan brings the list of segments up to date with the directory. Only one scan may run at a time.
+// scan brings the list of segments up to date with the directory.
 func (s *Sender) scan() error {
+	s.scanning.Lock()
+	defer s.scanning.Unlock()
 	entries, err := os.ReadDir(s.writer.dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
