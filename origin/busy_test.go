@@ -26,9 +26,24 @@ func (f *fixture) ask(target string, change func(*client.OriginRequest)) error {
 }
 
 func unchanged(*client.OriginRequest)      {}
-func withFallback(r *client.OriginRequest) { r.From.Route.Fallbacks = []string{"other"} }
-func withStored(r *client.OriginRequest)   { r.From.Shared = &client.SharedFetch{HasStored: true} }
+func withStale(r *client.OriginRequest)    { r.From.HasStale = true }
 func preferringH2(r *client.OriginRequest) { r.Fields = []Field{{"x-long", strings.Repeat("a", 9000)}} }
+
+func withFallback(r *client.OriginRequest) {
+	r.From.Method = http.MethodGet
+	r.From.Route.Fallbacks = []string{"other"}
+}
+
+func postWithFallback(r *client.OriginRequest) {
+	withFallback(r)
+	r.Method = http.MethodPost
+	r.From.Method = http.MethodPost
+}
+
+func asLastFallback(r *client.OriginRequest) {
+	withFallback(r)
+	r.From.Route.Fallbacks = []string{r.Origin}
+}
 
 func TestRushWaitsForTheWorkersOfAnOriginThatAnswers(t *testing.T) {
 	for _, protocols := range [][]string{nil, {protocolH1}, {protocolH2}} {
@@ -57,7 +72,9 @@ func TestWaitForTheHandshakeWithASilentOrigin(t *testing.T) {
 		"up to header_timeout":    {"1h", unchanged, 0, 60 * s, true},
 		"up to tls_timeout":       {"20s", unchanged, 8 * s, 8 * s, true},
 		"with a fallback":         {"20s", withFallback, 0, 5 * s, true},
-		"with a stored response":  {"20s", withStored, 0, 5 * s, true},
+		"a POST has no fallback":  {"20s", postWithFallback, 0, 19 * s, false},
+		"as the last fallback":    {"20s", asLastFallback, 0, 19 * s, false},
+		"with a stale response":   {"20s", withStale, 0, 5 * s, true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			cfg := newWorkerServer(t, 1, protocolH2, protocolH1).config()

@@ -96,7 +96,7 @@ func needsFallback(rt *route.Route, resp *http.Response, err error) bool {
 // firstWorkingFallback tries the origins after the failed one. It returns the first usable response
 // and its origin.
 func (p *Proxy) firstWorkingFallback(ctx context.Context, r *message.Request, failed string, asIs bool, early func(int, []message.Field)) (*http.Response, []message.Field, string) {
-	for next := r.Route.NextAfterFailure(failed); next != "" && ctx.Err() == nil; {
+	for next := r.FallbackAfter(failed); next != "" && ctx.Err() == nil; {
 		out := p.newRequestIn(ctx, r, asIs, next, new(fetchScratch))
 		out.OnInformational = early
 		resp, fields, err := p.fetchWithRouteRules(&out)
@@ -109,7 +109,7 @@ func (p *Proxy) firstWorkingFallback(ctx context.Context, r *message.Request, fa
 		}
 		p.stats.FallbackErrors.Add(1)
 		p.log.Warn("cache: the fallback origin also failed", "host", r.Host, "origin", out.Origin, "err", err)
-		next = r.Route.NextAfterFailure(out.Origin)
+		next = r.FallbackAfter(out.Origin)
 	}
 	return nil, nil, ""
 }
@@ -125,7 +125,7 @@ func (p *Proxy) FallBackShared(ctx context.Context, r *message.Request, origin s
 }
 
 func (p *Proxy) fallBack(ctx context.Context, r *message.Request, origin string, asIs bool, early func(int, []message.Field), resp *http.Response, err error) *Response {
-	if !needsFallback(r.Route, resp, err) || r.HasBody || r.Method != http.MethodGet && r.Method != http.MethodHead {
+	if !needsFallback(r.Route, resp, err) {
 		return nil
 	}
 	sent := time.Now()
