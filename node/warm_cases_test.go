@@ -74,7 +74,7 @@ var warmCases = []warmCase{
 	},
 	{key: "host.cache.share", after: "cache: {share: false}", effect: isNotObserved},
 	{key: "host.cache.max_bytes", after: "cache: {max_bytes: 1MiB}", effect: isNotObserved},
-	{key: "host.cache.prefetch", after: "cache: {prefetch: press}"},
+	{key: "host.cache.prefetch", after: "cache: {prefetch: press}", request: "GET /.edge/prefetch.json"},
 	{key: "host.cache.status_key", after: "cache: {status_key: true}"},
 	{
 		key: "host.cache.request_directives", after: "cache: {request_directives: true}", effect: refetches,
