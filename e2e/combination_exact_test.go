@@ -16,7 +16,8 @@ func probeExactPaths(d dice, s *comboSite) {
 			}
 			exact := fmt.Sprintf("/admin%d%t", i, byRule)
 			s.configurePath(byRule, exact, s.accessCheckSettings(check.name))
-			s.configurePath(byRule, exact+"/help/*", `response: {set: {X-Robots-Tag: none}}`)
+			s.configurePath(byRule, exact+"/help/*", `access: {public: true}`)
+			s.configurePath(false, exact+"/users", `response: {set: {X-Robots-Tag: none}}`)
 			probes := []comboProbe{memberA.mayFail()}
 			for _, p := range visitorsLackingRights(check.requiredRights) {
 				p = p.mayFail()

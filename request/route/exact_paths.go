@@ -2,17 +2,18 @@ package route
 
 // exact_paths.go closes the paths below a restricted exact path. In nginx, "location /admin" is a prefix, so whoever
 // puts a password on /admin may mean /admin/users too. edge cannot know, so it neither serves that path nor asks for
-// the password, until the configuration names it.
+// the password, until the configuration says who may use it.
 
 import (
 	"fmt"
 	"net/http"
+	"reflect"
 	"slices"
 	"strings"
 )
 
-// ErrBelowRestriction is the ErrAmbiguous of a path below a restricted exact path.
-var ErrBelowRestriction = fmt.Errorf("%w: it is below a restricted exact path", ErrAmbiguous)
+// errBelowRestriction is the ErrAmbiguous of a path below a restricted exact path.
+var errBelowRestriction = fmt.Errorf("%w: it is below a restricted path whose pattern does not end in /*", ErrAmbiguous)
 
 // closedFolder holds the paths below one pattern of a rule.
 type closedFolder struct {
@@ -31,14 +32,25 @@ func mayMeanFolder(pattern string) bool {
 // closesPathsBelow reports whether a route restricts an exact path.
 func (p *Path) closesPathsBelow() bool { return mayMeanFolder(p.Path) && p.Access.limitsClients() }
 
+// statesAccess reports whether a route says who may use its paths. A route without any settings does, because it has no
+// other purpose. A route that only sets a TTL does not: its author may expect it to inherit from an exact path.
+func (p *Path) statesAccess() bool {
+	return p.Access.definesAllowedClients() || reflect.ValueOf(&p.Policy).Elem().IsZero()
+}
+
+// closesPathsBelow reports whether a route or rule of the host restricts an exact path.
+func (h *Host) closesPathsBelow() bool {
+	return slices.ContainsFunc(h.Routes, func(p Path) bool { return p.closesPathsBelow() }) ||
+		slices.ContainsFunc(h.Rules, func(r Rule) bool { return r.closedFolders() != nil })
+}
+
 // closedFolders returns the folders that a rule closes. A page that is gone closes none, and neither does a list of
 // methods.
 func (r *Rule) closedFolders() []closedFolder {
 	var folders []closedFolder
 	add := func(patterns []string, isExcluded bool) {
 		for _, pattern := range patterns {
-			meansOnePage := slices.Contains(patterns, pattern+"/") // see finalSlashProblem
-			if mayMeanFolder(pattern) && !meansOnePage {
+			if mayMeanFolder(pattern) {
 				folders = append(folders, closedFolder{pattern, foldPathsBelow(pattern), isExcluded})
 			}
 		}
@@ -76,7 +88,7 @@ func (in *accessCheck) bypassesExactRoute(path, folded string, route *Route, rul
 			continue
 		}
 		for _, e := range list.byFoldedPattern[folded[:end]] {
-			isClosed := e.config.closesPathsBelow() && !in.isNamedBelow(e.pattern, path, route)
+			isClosed := e.config.closesPathsBelow() && !in.isStatedBelow(e.pattern, path, route)
 			if isClosed && in.bypassesRoute(in.host.route(e), rules, s) {
 				return true
 			}
@@ -93,7 +105,7 @@ func (in *accessCheck) bypassesExactRule(path, folded string, route *Route, rule
 		}
 		for k := range r.closedFolders {
 			folder := &r.closedFolders[k]
-			if !folder.below.matchesFolded(folded) || in.isNamedBelow(folder.pattern, path, route) {
+			if !folder.below.matchesFolded(folded) || in.isStatedBelow(folder.pattern, path, route) {
 				continue
 			}
 			meant := rules // what applies if the pattern stands for its folder
@@ -113,17 +125,15 @@ func (in *accessCheck) bypassesExactRule(path, folded string, route *Route, rule
 	return false
 }
 
-// isNamedBelow reports whether a route or rule matches path with a pattern that begins with the exact pattern and a
-// slash. Its author knows that the exact pattern does not cover path. route is the route of path.
-func (in *accessCheck) isNamedBelow(exact, path string, route *Route) bool {
-	if isBelow(route.entry.pattern, exact) {
+// isStatedBelow reports whether a route or rule says who may use path, with a pattern that begins with the exact
+// pattern and a slash. route is the route of path.
+func (in *accessCheck) isStatedBelow(exact, path string, route *Route) bool {
+	if stating := route.entry.statingEntry; stating != nil && isBelow(stating.pattern, exact) {
 		return true
 	}
 	for i := range in.host.config.Rules {
 		configured, compiled := &in.host.config.Rules[i], &in.host.rules.list[i]
-		// A rate limit for POST requests to /admin/* must not open them.
-		isConditional := compiled.required.testsMoreThanURL() || compiled.excluded.testsMoreThanURL()
-		if isConditional && !configured.Access.definesAllowedClients() {
+		if !configured.Access.definesAllowedClients() {
 			continue
 		}
 		if compiled.required.matchesBelow(configured.When.Path, exact, path) && compiled.matches(path, &in.request) {

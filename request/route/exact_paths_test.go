@@ -32,15 +32,26 @@ func TestNamedPathsBelowAnExactRestriction(t *testing.T) {
 		rules        []Rule
 		open, closed string
 	}{
-		"the folder's route": {routes: []Path{{Path: "/admin/*"}}, open: "/admin/users /admin/a/b"},
-		"the folder's rule":  {rules: []Rule{{When: whenPath("/admin/*"), Policy: bypass}}, open: "/admin/users"},
+		"the folder's route":    {routes: []Path{{Path: "/admin/*"}}, open: "/admin/users /admin/a/b"},
+		"a public route":        {routes: []Path{{Path: "/admin/*", Policy: publicPolicy}}, open: "/admin/users"},
+		"a public rule":         {rules: []Rule{{When: whenPath("/admin/*"), Policy: publicPolicy}}, open: "/admin/users"},
+		"a route for the cache": {routes: []Path{{Path: "/admin/*", Policy: bypass}}, closed: "/admin/users"},
+		"a rule for the cache":  {rules: []Rule{{When: whenPath("/admin/*"), Policy: bypass}}, closed: "/admin/users"},
+		"a route for the cache inside an open route": {
+			routes: []Path{{Path: "/admin/help/*"}, {Path: "/admin/help/a/*", Policy: bypass}},
+			open:   "/admin/help/a/b", closed: "/admin/users",
+		},
 		"inner routes": {
 			routes: []Path{{Path: "/admin/help"}, {Path: "/admin/assets/*"}},
 			open:   "/admin/help /admin/assets/a", closed: "/admin/users /admin/help/a /admin/assets2",
 		},
 		"one of a rule's patterns": {
-			rules: []Rule{{When: whenPath("*.json", "/**.xml", "/admin/help/*"), Policy: bypass}},
-			open:  "/admin/help/a", closed: "/admin/users.json /admin/users.xml",
+			rules: []Rule{{When: whenPath("/assets/*", "/admin/help/*"), Policy: publicPolicy}},
+			open:  "/admin/help/a", closed: "/admin/users",
+		},
+		"extensions": {
+			rules:  []Rule{{When: whenPath("*.json", "/**.xml"), Policy: bypass}},
+			closed: "/admin/users.json /admin/users.xml",
 		},
 		"all paths":           {routes: []Path{{Path: "/*"}}, closed: "/admin/users"},
 		"a name anywhere":     {rules: []Rule{{When: whenPath("admin"), Policy: bypass}}, closed: "/admin/users"},
@@ -89,7 +100,7 @@ func TestOtherRulesForExactPaths(t *testing.T) {
 			host: loginPolicy.Access, rule: Rule{When: except(When{}, "/admin"), Policy: publicPolicy},
 			open: "/ /admin-help", closed: "/admin/users /Admin/users",
 		},
-		"both spellings of a page": {rule: Rule{When: whenPath("/a", "/a/"), Policy: loginPolicy}, open: "/a/b"},
+		"both spellings of a page": {rule: Rule{When: whenPath("/a", "/a/"), Policy: loginPolicy}, closed: "/a/b"},
 		"a page that is gone":      {rule: Rule{When: whenPath("/a"), Respond: &Respond{Status: 404}}, open: "/a/b"},
 		"a form with a deny list":  {rule: Rule{When: whenPath("/a"), Policy: form}, open: "/a/b"},
 	} {
@@ -127,5 +138,5 @@ func isRefusedAsBelow(table *Table, request *Request) bool {
 	if err == nil {
 		_, err = r.Apply(request)
 	}
-	return errors.Is(err, ErrBelowRestriction)
+	return errors.Is(err, errBelowRestriction)
 }

@@ -26,7 +26,7 @@ func CheckRestrictions(hosts []Host, layouts map[string]*Layout, refuse, warn fu
 		for k := range h.Rules {
 			h.checkRule(fmt.Sprintf("%s.rules[%d]", at, k), &h.Rules[k], h.Rules[:k], refuse)
 			if rule := &h.Rules[k]; slices.Equal(rule.When.Path, []string{"/"}) {
-				h.checkHomePage(fmt.Sprintf("%s.rules[%d].when.path[0]", at, k), &rule.Access, refuse)
+				h.checkHomePage(fmt.Sprintf("%s.rules[%d].when.path[0]", at, k), &rule.Access, nested, refuse)
 			}
 		}
 		checkOtherPaths(at, h, common, layouts, refuse, warn)
@@ -36,18 +36,22 @@ func CheckRestrictions(hosts []Host, layouts map[string]*Layout, refuse, warn fu
 func (h *Host) checkRoute(at string, route *Path, nested routeIndex, refuse reporter) {
 	checkPolicy(at, &route.Policy, refuse)
 	if route.Path == "/" {
-		h.checkHomePage(at+".path", &route.Access, refuse)
+		h.checkHomePage(at+".path", &route.Access, nested, refuse)
 	}
 	if !route.Access.limitsClients() && !h.routeMayRemoveMethods(route, nested) {
 		return
 	}
 	below := route.Path + "*"
-	_, namesPathsBelow := nested[below]
+	i, namesPathsBelow := nested[below]
 	problem := foreignSyntaxProblem(route.Path)
 	switch {
 	case problem != "":
 		refuse.add(at+".path", "%s", problem)
-	case !looksLikeFolder(route.Path) || namesPathsBelow:
+	case !looksLikeFolder(route.Path):
+	case namesPathsBelow:
+		if route.Access.limitsClients() && !h.Routes[i].statesAccess() {
+			refuse.add(at+".path", unstatedAccessProblem, route.Path, below)
+		}
 	case hasExtension(strings.TrimSuffix(route.Path, "/")):
 		refuse.add(at+".path", belowFileNameProblem, route.Path, below)
 	default:
@@ -56,16 +60,20 @@ func (h *Host) checkRoute(at string, route *Path, nested routeIndex, refuse repo
 	}
 }
 
-// checkHomePage refuses a restriction on "/", unless a route or rule names "/*". In nginx, "/" is the whole site.
-func (h *Host) checkHomePage(at string, a *Access, refuse reporter) {
-	if !a.limitsClients() {
-		return
-	}
-	isNamed := slices.ContainsFunc(h.Routes, func(route Path) bool { return route.Path == "/*" }) ||
-		slices.ContainsFunc(h.Rules, func(rule Rule) bool { return slices.Contains(rule.When.Path, "/*") })
-	if !isNamed {
+const unstatedAccessProblem = "%q matches only this exact path, so the route %s does not inherit its access: " +
+	"repeat the access on that route, or add access: {public: true} there to leave its paths open"
+
+// checkHomePage refuses a restriction on "/", unless the route "/*" says who may use the other paths. In nginx, "/" is
+// the whole site.
+func (h *Host) checkHomePage(at string, a *Access, nested routeIndex, refuse reporter) {
+	i, hasRoute := nested["/*"]
+	switch {
+	case !a.limitsClients():
+	case !hasRoute:
 		refuse.add(at, `"/" matches only the home page: write "/*" to include all paths, `+
 			"or add the route {path: /*} to leave the others open")
+	case !h.Routes[i].statesAccess():
+		refuse.add(at, unstatedAccessProblem, "/", "/*")
 	}
 }
 

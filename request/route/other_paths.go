@@ -64,8 +64,13 @@ func (e *exposureCheck) checkPattern(at, pattern string) {
 	}
 	if _, err := e.route(sample); errors.Is(err, ErrAmbiguous) && isNormal(sample) && !e.warned[sample] {
 		e.warned[sample] = true
-		e.warn.add(at, "%s gets 400, because its content is restricted under another path: "+
-			"give it a route with its own access, or narrow that restriction", sample)
+		text := "%s gets 400, because its content is restricted under another path: " +
+			"give it a route with its own access, or narrow that restriction"
+		if errors.Is(err, errBelowRestriction) {
+			text = "%s gets 400, because it is below a restricted exact path: " +
+				"end that path's pattern with /*, or add access: {public: true} here"
+		}
+		e.warn.add(at, text, sample)
 	}
 	if strings.HasSuffix(pattern, "/*") {
 		e.warnSkippedPage(at, sample)
@@ -93,7 +98,8 @@ func (e *exposureCheck) warnSkippedPage(at, path string) {
 	}
 }
 
-// load compiles the host, and reports false if no restricted content can have a second path.
+// load compiles the host, and reports false if no restricted content can have a second path, and no restriction closes
+// the paths below it.
 func (e *exposureCheck) load(common func() *shared) bool {
 	h, derives := e.cfg, false
 	restricts := slices.ContainsFunc(h.Rules, func(r Rule) bool { return r.Respond != nil })
@@ -108,7 +114,7 @@ func (e *exposureCheck) load(common func() *shared) bool {
 			}
 		}
 	}
-	if !restricts || !derives && len(e.mounts) < 2 {
+	if !restricts || (!derives && len(e.mounts) < 2 && !h.closesPathsBelow()) {
 		return false
 	}
 	e.table = emptyTable()

@@ -37,6 +37,8 @@ type entry struct {
 	accessEntry *entry
 	// limitingEntry is the innermost one that limits the clients of this route, or nil.
 	limitingEntry *entry
+	// statingEntry is the innermost entry that says who may use this route, or nil; see Path.statesAccess.
+	statingEntry *entry
 }
 
 // routeListOf compiles the validated routes of the host with the given index, and reads their files.
@@ -106,6 +108,9 @@ func (l *routeList) findEnclosingRestrictions(e *entry) {
 		}
 		if a.limitsClients() {
 			e.limitingEntry = &l.entries[i]
+		}
+		if l.configured[i].statesAccess() {
+			e.statingEntry = &l.entries[i]
 		}
 	}
 }
