@@ -42,7 +42,9 @@ hosts:
 	}
 	s.expect("a.test",
 		"GET /b.css | X-Say: Content-Type: Application/Problem+JSON > 403"+withheld,
-		"POST /b.css"+html+" > 403"+withheld,
+		"POST /b.css > 400 | saw 400 Bad Request: ambiguous path: "+
+			"its extension makes it public only for GET, HEAD and OPTIONS",
+		"DELETE /users/1.css > 400", "DELETE /users%2F1.css > 400", "OPTIONS /b.css > 200", "POST /assets/a.css > 200",
 		"HEAD /b.css"+html+" > 403",
 		"GET /account%2Fb.css"+html+" > 403"+withheld,
 		"GET /missing.css"+html+"; :status: 404 > 404"+withheld,
@@ -55,4 +57,18 @@ hosts:
 		"GET /c.css"+office+html+" > 200", "GET /c.css"+office+" > 200"+wantCacheHit, "GET /c.css"+html+" > 403"+withheld)
 	s.expect("office.test", "GET /a.css"+office+html+" > 200", "GET /a.css"+html+" > 403"+withheld)
 	s.expect("a.test", "PUT /site.css"+office+" > 200", "GET /site.css | X-Say: Content-Type: text/css > 200 | Cache-Status: *miss*")
+}
+
+func TestExtensionThatARestrictionExcludesOpensNoPage(t *testing.T) {
+	s := startRuleSite(t, `origins: {web: {url: WEB}}
+hosts:
+  - names: [a.test]
+    origin: web
+    rules:
+      - when: {path: [/app/*], not: {path: ["*.css", /app/assets/*]}}
+        access: {users: {a: "{SHA}GpHWL3ymc5liWkNopqtdSjuqYHM="}}`)
+	const html = " | X-Say: Content-Type: text/html"
+	s.expect("a.test", "GET /app/account > 401", "GET /app/account.css"+html+" > 403", "POST /app/account.css > 400",
+		"GET /app/site.css | X-Say: Content-Type: text/css > 200",
+		"GET /app/assets/a.css"+html+" > 200", "GET /other.css"+html+" > 200", "POST /other.css > 200")
 }

@@ -2,12 +2,18 @@ package route
 
 // extensions.go finds the requests that only their file extension has let in. A public rule for "*.css" also matches
 // /account.css and /account/a.css, which some applications answer with the account's page. The guard cannot know
-// that, so it marks the route with FilesOnly, and package proxy judges the response.
+// that, so it marks the route with FilesOnly, and package proxy judges the response. A write would have its effect
+// before there is a response, so the guard refuses it.
 
 import (
+	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 )
+
+// errWriteByExtension is the ErrAmbiguous of a write that only its file extension has let in.
+var errWriteByExtension = fmt.Errorf("%w: its extension makes it public only for GET, HEAD and OPTIONS", ErrAmbiguous)
 
 // pageExtensions are those of HTML, JSON and the scripts that generate them. A rule that opens them means such
 // responses.
@@ -30,27 +36,59 @@ func isFileExtensionPattern(pattern string) bool {
 	return !slices.Contains(pageExtensions, strings.ToLower(extension))
 }
 
-// otherOpeningPaths returns nil unless a rule lifts a restriction for a file extension. Then it returns the rule's
-// other patterns.
-func (r *Rule) otherOpeningPaths() *conditions {
-	if !r.Access.opens() || !slices.ContainsFunc(r.When.Path, isFileExtensionPattern) {
+// extensionExceptions describes a rule that exempts a file extension from a restriction. Each field has the rule's
+// other patterns, and is nil unless the rule exempts an extension in that way.
+type extensionExceptions struct {
+	otherOpened   *conditions // the rule lifts a restriction for its paths
+	otherExcluded *conditions // the rule sets a restriction, except for the paths under not
+}
+
+func (r *Rule) extensionExceptions() (e extensionExceptions) {
+	if r.Access.opens() {
+		e.otherOpened = patternsBesideExtensions(r.When.Path)
+	}
+	if r.Access.limitsClients() {
+		e.otherExcluded = patternsBesideExtensions(r.When.Not.Path)
+	}
+	return e
+}
+
+// patternsBesideExtensions compiles the patterns that are no file extensions. It returns nil if none is an extension.
+func patternsBesideExtensions(patterns []string) *conditions {
+	if !slices.ContainsFunc(patterns, isFileExtensionPattern) {
 		return nil
 	}
-	others := slices.DeleteFunc(slices.Clone(r.When.Path), isFileExtensionPattern)
+	others := slices.DeleteFunc(slices.Clone(patterns), isFileExtensionPattern)
 	return new(compileConditions(&Conditions{Path: others}, nil))
 }
+
+// rulesWithoutExtension returns the bit set of the rules that would match if no rule exempted a file extension.
+func (in *accessCheck) rulesWithoutExtension() uint64 {
+	matched := in.effectiveRoute.MatchedRules
+	for i := range in.rules {
+		r := &in.rules[i]
+		switch {
+		case in.activeRuleMask&r.maskBit == 0:
+		case matched&r.maskBit != 0:
+			if r.otherOpened != nil && !r.otherOpened.hasPath(in.path, nil) {
+				matched &^= r.maskBit
+			}
+		case r.otherExcluded != nil && !r.otherExcluded.hasPath(in.path, nil):
+			if !r.required.checksPath || r.required.hasPath(in.path, nil) {
+				matched |= r.maskBit
+			}
+		}
+	}
+	return matched
+}
+
+// mayOnlyRead reports whether the method is GET, HEAD or the OPTIONS of a browser's CORS check.
+func (r *Request) mayOnlyRead() bool { return r.isRead() || r.Method == http.MethodOptions }
 
 // isOpenedByExtension reports whether the request may reach a server, and would be refused or checked if it had no
 // file extension.
 func (in *accessCheck) isOpenedByExtension() bool {
-	applied := in.effectiveRoute
-	remaining := applied.MatchedRules
-	for i := range in.rules {
-		r := &in.rules[i]
-		if r.otherOpeningPaths != nil && remaining&r.maskBit != 0 && !r.otherOpeningPaths.hasPath(in.path, nil) {
-			remaining &^= r.maskBit
-		}
-	}
+	applied, remaining := in.effectiveRoute, in.rulesWithoutExtension()
 	if remaining == applied.MatchedRules {
 		return false
 	}
