@@ -156,11 +156,14 @@ hosts:
       - {path: /office, when: {clients: [127.0.0.1]}, to: /intranet, status: 301}
       - {path: /cookie, to: "/home?lang={cookie.lang}", status: 301}
       - {path: /query, to: "/new?id={query.id}", status: 301}
+      - {when: {path: [/start], cookies: [lang=de]}, to: /de/}
+      - {path: /start, to: /en/}
       - {path: /proxy, when: {headers: [X-Old]}, to: /new, status: 301}`)
 	const noStore = " | Cache-Control: no-store"
 	s.expect("a.test",
 		"GET /language | Accept-Language: de > 301"+noStore, "GET /guest > 308"+noStore, "GET /office > 301"+noStore,
 		"GET /cookie | Cookie: lang=de > 301"+noStore,
+		"GET /start > 308"+noStore, "GET /start | Cookie: lang=de > 307 | !Cache-Control",
 		"GET /query?id=1 > 301 | !Cache-Control", "GET /proxy | X-Old: 1 > 301 | !Cache-Control")
 }
 

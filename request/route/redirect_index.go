@@ -20,7 +20,7 @@ type redirectIndex struct {
 	others []int // may match any path
 	// testingHeaders has those with a condition on a header or cookie.
 	testingHeaders []int
-	hasPersonal    bool // see redirect.isPersonal
+	hasPersonal    bool // a redirect depends on the visitor
 }
 
 func indexRedirects(redirects []Redirect) *redirectIndex {
