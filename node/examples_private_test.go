@@ -43,8 +43,8 @@ func TestPeerTubeExampleLeavesPrivateVideosToTheApplication(t *testing.T) {
 
 func TestWordPressExampleRefusesPaidDownloads(t *testing.T) {
 	const uploads = "/wp-content/uploads"
-	paid := []string{"/woocommerce_uploads/2026/a.mp4", "/edd/2026/a.jpg", "/sites/2/edd/a.mp4"}
-	files := []string{"wordpress" + uploads + "/2026/a.jpg"}
+	paid := []string{"/woocommerce_uploads/2026/a.mp4", "/edd/2026/a.mp4", "/sites/2/edd/a.mp4"}
+	files := []string{"wordpress" + uploads + "/2026/a.jpg", "wordpress" + uploads + "/edd/2026/a.jpg"}
 	for _, path := range paid {
 		files = append(files, "wordpress"+uploads+path)
 	}
@@ -52,8 +52,9 @@ func TestWordPressExampleRefusesPaidDownloads(t *testing.T) {
 	for _, path := range paid {
 		s.expect("www.example.com", "GET "+uploads+path+" > 403")
 	}
-	s.expect("www.example.com", "GET "+uploads+"/2026/a.jpg > 200",
-		"GET "+uploads+"/EDD/2026/a.jpg > 400", "GET "+uploads+"/woocommerce_uploads%2F2026/a.mp4 > 400")
+	s.expect("www.example.com", "GET "+uploads+"/2026/a.jpg > 200", "GET "+uploads+"/edd/2026/a.jpg > 200",
+		"GET "+uploads+"/edd/2026/a.mp4/a.jpg > 404", "GET "+uploads+"/edd/2026/a.mp4;.jpg > 400",
+		"GET "+uploads+"/EDD/2026/a.mp4 > 400", "GET "+uploads+"/woocommerce_uploads%2F2026/a.mp4 > 400")
 }
 
 func TestDrupalExampleDoesNotShareARefusal(t *testing.T) {

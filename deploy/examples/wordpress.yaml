@@ -34,7 +34,11 @@ hosts:
         respond: {status: 403}
       # edge does not read .htaccess, so list each folder that a plugin protects with such a file.
       # These have the paid downloads of WooCommerce and Easy Digital Downloads.
-      - when: {path: [woocommerce_uploads, /**/uploads/edd/*, "/**/uploads/sites/#/edd/*"]}
+      - when: {path: [woocommerce_uploads]}
+        respond: {status: 403}
+      - when: # the plugin leaves these types open, because the folder also has the products' pictures
+          path: [/**/uploads/edd/*, "/**/uploads/sites/#/edd/*"]
+          not: {path: [/**.jpg, /**.jpeg, /**.png, /**.gif, /**.webp, /**.mp3, /**.ogg]}
         respond: {status: 403}
       - when: {path: [wp-admin, wp-json, "wp-*.php", xmlrpc.php, index.php, feed, "sitemap*.xml", cart, checkout, my-account]}
         cache: {bypass: true}
