@@ -135,7 +135,7 @@ func (p *pageTab) testAbsentNodes() {
 	p.awaitText("#problems", "No problems")
 	p.nodes[0].kill()
 	p.eval("scrollTo(0, 400)")
-	p.awaitInView("#offline", "Node a does not respond")
+	p.awaitInView("#offline", "No data arrives from node a")
 	p.await("!/No problems|of 2 answer\\b/.test(text('main'))")
 	p.openScreen("history?range=3h")
 	p.awaitText("#notice", "does not respond")

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	causeUnknown  = "not stored, and no recent GET is recorded, so whether it can be is not known"
+	causeUnknown  = "not stored; the cause is not known, because no recent GET is recorded"
 	findOutRemedy = "Request the URL with GET, as edge get does, and explain it again. A HEAD request may store nothing."
 	lostRemedy    = "None needed if it has expired or was purged. If it was evicted, enlarge the cache."
 

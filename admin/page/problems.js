@@ -60,7 +60,7 @@ function noProblems(nodes) {
 /** @type {(overview: API.Overview, isStale: boolean) => void} */
 export function drawProblems({ problems, nodes, time }, isStale) {
   const name = nodes.find((node) => node.self)?.name;
-  show("offline", isStale && [make("b", {}, `Node ${name} does not respond.`),
+  show("offline", isStale && [make("b", {}, `No data arrives from node ${name}.`),
     ` This page shows the state of ${clock(time)}. To see the present state, open the dashboard of another node.`]);
   const isNow = session.screen === "now";
   show("problems", problems.length ? make("ul", {}, problems.map(item)) : isNow && !isStale && noProblems(nodes),
