@@ -13,7 +13,7 @@ import (
 
 const (
 	causeUnknown  = "not stored; the cause is not known, because no recent GET is recorded"
-	findOutRemedy = "Request the URL with GET, as edge get does, and explain it again. A HEAD request may store nothing."
+	findOutRemedy = "Request the URL with GET, as edge get does, and explain it again. A HEAD may store nothing."
 	lostRemedy    = "None needed if it has expired or was purged. If it was evicted, enlarge the cache."
 
 	// markLifetime is how long the cache keeps the reason for not storing a response.

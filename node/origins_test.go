@@ -19,7 +19,7 @@ func TestOriginState(t *testing.T) {
 	state := pool.State{
 		Policy: "ewma", Active: 3, Waiting: 1, Concurrency: 10, Resolved: now, ResolutionError: "no answer",
 		Endpoints: []pool.EndpointState{
-			{Address: "10.0.0.1:80", Weight: 2, Up: true, Probed: true, Breaker: "open", OpenUntil: until, Share: 1, Requests: 9, Failures: 5, Latency: 1500 * time.Microsecond},
+			{Address: "10.0.0.1:80", Weight: 2, Up: true, Probed: true, Breaker: "open", OpenUntil: until, Share: 1, Requests: 9, Failures: 5, ResponseTime: 1500 * time.Microsecond},
 			{Address: "10.0.0.2:80", Weight: 1, Priority: 1, Probed: true, ProbeError: "refused", Breaker: "closed", Share: 0.25, Discovered: true},
 			{Address: "10.0.0.3:80", Weight: 1, Up: true, Breaker: "closed", Share: 1},
 		},

@@ -28,7 +28,7 @@ func TestBurstOfHitsIsCountedExactly(t *testing.T) {
 func TestRefutedCauseDoesNotReturn(t *testing.T) {
 	runInCluster(t, func(t *testing.T, a, _, _ *testNode) {
 		record := func(kind Kind, status int, target string) {
-			time.Sleep(time.Millisecond)
+			time.Sleep(time.Millisecond) // in a synctest bubble
 			r := request(kind, target)
 			r.Start, r.Method, r.Status = time.Now(), "GET", status
 			a.recordRequests(1, r)

@@ -58,7 +58,8 @@ func (q *ExplainQuery) Parse() (p ParsedQuery, err error) {
 		return p, err
 	}
 	if _, ok := authority.Parse(p.Authority, p.Scheme); !ok || !u.IsHTTP() || len(q.URL) > explainFieldBytesMax {
-		return p, typed.Invalid("url", authority.Masked(q.URL), "is not a valid URL, such as https://www.example.com/page")
+		const advice = "is not a valid URL, such as https://www.example.com/page"
+		return p, typed.Invalid("url", authority.Masked(q.URL), advice)
 	}
 	if !httpguts.ValidHeaderFieldName(p.Method) {
 		return p, typed.Invalid("method", q.Method, "is not a valid HTTP method")

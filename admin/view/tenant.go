@@ -56,7 +56,7 @@ func (e *Entry) forTenant() Entry {
 		Time: e.Time, ID: e.ID, Trace: e.Trace, Client: e.Client, Method: e.Method, Scheme: e.Scheme, Host: e.Host,
 		Target: e.Target, Protocol: e.Protocol, Status: e.Status, Bytes: e.Bytes, MS: e.MS, Kind: e.Kind,
 		Outcome: e.Outcome, Why: WithoutPosition(e.Why), Aborted: e.Aborted, Agent: e.Agent,
-		Referrer: e.Referrer, Origin: hide(e.Origin), FetchMS: e.FetchMS, Tries: e.Tries,
+		Referrer: e.Referrer, Origin: hide(e.Origin), FetchMS: e.FetchMS, Tries: e.Tries, Abandoned: e.Abandoned,
 	}
 	for _, try := range e.TryList {
 		own.TryList = append(own.TryList, Attempt{Endpoint: hidden, Status: try.Status, Error: try.Error, MS: try.MS})
@@ -106,7 +106,7 @@ func (n *NodeExplanation) forTenant(t Tenant) NodeExplanation {
 		Node: n.Node, Hit: n.Hit, Action: loginOrigin.ReplaceAllString(n.Action, "if the login service allows"),
 		Why: WithoutPosition(n.Why), Reason: n.Reason, Remedy: n.Remedy, URL: n.URL, Route: n.Route, Status: n.Status,
 		Location: n.Location, Target: n.Target, Bypass: n.Bypass, Note: n.Note, Image: n.Image, Vary: n.Vary,
-		Variants: n.Variants, Prefetch: n.Prefetch,
+		Variants: n.Variants, Prefetch: n.Prefetch, SeenAt: n.SeenAt, LastStatus: n.LastStatus,
 	}
 	if firstName, pattern, _ := strings.Cut(n.Route, " "); !t.Covers(firstName) {
 		own.Route = pattern
