@@ -22,7 +22,7 @@ func FirstChar(text string) Char {
 	}
 	length := c.Length
 	next := firstPercentEncoded(text[length:])
-	if next.Value == '\\' { // JSON within JSON
+	for count := 1; next.Value == '\\' && count < depthMax; count++ { // JSON within JSON
 		length += next.Length
 		next = firstPercentEncoded(text[length:])
 	}

@@ -42,6 +42,7 @@ func TestUserinfoOfEscapedURLsIsMasked(t *testing.T) {
 		"only slashes":   url.PathEscape,
 		"only @":         strings.NewReplacer("@", "%40").Replace,
 		"as JSON":        json,
+		"JSON in JSON":   func(s string) string { return json(strings.ReplaceAll(json(s), `\`, `\\`)) },
 		"JSON, escaped":  func(s string) string { return url.QueryEscape(json(s)) },
 	} {
 		for _, userinfo := range []string{"user:secret", "token", "user:1234", "a@b.test:se@cret", "user:a%2Fb%26c"} {

@@ -13,6 +13,7 @@ func TestEscapedLinksAreMasked(t *testing.T) {
 		`/a?e=1\\u0026sig\\u003dabc`:                   `/a?e=1\\u0026sig%3D***`,
 		"/a?e=1%5Cu0026sig=abc":                        "/a?e=1%5Cu0026sig%3D***",
 		"/?u=%253Fe%253D1%2526sig%253Dabc":             "/?u=%253Fe%253D1%2526sig%3D***",
+		"/?u=%26amp%3Bsig%26%23x3D%3Babc&b":            "/?u=%26amp%3Bsig%3D***&b",
 		"/a?sig%3Dabc":                                 "/a?sig%3D***",
 		"/get/a%3Fsig%3Dabc/b%3FSIG%3Dabc/c":           "/get/a%3Fsig%3D***/b%3FSIG%3D***/c",
 		`/?j=\/t\/1700000000\/1\/abc\/a`:               `/?j=\/t\/1700000000\/1\/***\/a`,

@@ -73,6 +73,9 @@ func appendMaskedNestedURL(b []byte, text string, parameters []string, inQuery b
 	return append(b, text...)
 }
 
+// equalsSigns includes the spellings of Handlebars and other escapers of HTML.
+var equalsSigns = []string{"=", "&#x3D;", "&#61;"}
+
 // nameLength returns the length of the name, in any spelling, if text begins with one of the parameters and a value.
 func nameLength(text string, parameters []string) int {
 	for _, p := range parameters {
@@ -80,8 +83,10 @@ func nameLength(text string, parameters []string) int {
 		if name == 0 {
 			continue
 		}
-		if equals := authority.PrefixLength(text[name:], "="); equals > 0 && name+equals < len(text) {
-			return name
+		for _, spelling := range equalsSigns {
+			if equals := authority.PrefixLength(text[name:], spelling); equals > 0 && name+equals < len(text) {
+				return name
+			}
 		}
 	}
 	return 0
