@@ -100,6 +100,9 @@ func (s *Server) orderMeasure(w http.ResponseWriter, r *http.Request) {
 		if s.audit.record(c, r, action, status, "done"); !order.End {
 			s.sources.AddEvent(history.Measure, string(m.Kind)+" by "+c.name, strings.TrimPrefix(action, string(m.Kind)+" "))
 		}
+		if m.Host != "" && !order.End {
+			s.setOtherNames(w, r, m.Host)
+		}
 		writeJSON(w, status, s.measureList(r, confirmTimeout))
 	} else if s.audit.record(c, r, action, status, err.Error()); status == http.StatusForbidden {
 		s.forbid(w, []Scope{ScopeMeasures}, err.Error())
