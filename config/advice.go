@@ -53,6 +53,9 @@ func (d *decoder) reportSyntaxError(file sourceFile, err error) {
 		line, message = at.Mark.Line, at.Message
 	}
 	line, advice := d.lines[file.linesBefore:].syntaxAdvice(line)
+	if strings.HasPrefix(message, "unknown anchor") {
+		advice = "correct the anchor's name, or else " + advice
+	}
 	d.add(Problem{file.name, line, "", "invalid YAML: " + strings.TrimPrefix(message, "yaml: ") + ": " + advice})
 }
 
@@ -63,6 +66,9 @@ type fileLines []string
 func (lines fileLines) syntaxAdvice(noticedAt int) (line int, advice string) {
 	if advice := oddSpaceAdvice(lines.text(noticedAt)); advice != "" {
 		return noticedAt, advice
+	}
+	if advice := oddSpaceAdvice(lines.text(noticedAt - 1)); advice != "" {
+		return noticedAt - 1, advice
 	}
 	for _, hint := range syntaxHints {
 		found := hint.line.FindStringSubmatch(lines.text(noticedAt))
