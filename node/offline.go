@@ -102,6 +102,10 @@ func (o *Offline) Addresses() (plain, secure []string) {
 // Explain describes how the first request of its kind would be handled.
 func (o *Offline) Explain(q view.ExplainQuery) (view.NodeExplanation, error) {
 	result, err := o.try(q, nil)
+	if result.Why == causeUnknown {
+		result.Why = "the cache is empty"
+		result.Remedy = ""
+	}
 	return result.NodeExplanation, err
 }
 
@@ -111,7 +115,7 @@ type trial struct {
 	request *message.Request
 	// ttl is how long the imagined response would be served from the cache to the same request.
 	ttl time.Duration
-	// whyNoTTL is the reason for a ttl of 0.
+	// whyNoTTL is the reason for a ttl of 0, if the cache has kept it.
 	whyNoTTL string
 }
 
@@ -146,7 +150,7 @@ func (o *Offline) try(q view.ExplainQuery, given []message.Field) (t trial, err 
 	}
 	if next := ex.explainRequest(parsed); next.Hit {
 		t.ttl = time.Duration(next.Copy.Lifetime) * time.Second
-	} else {
+	} else if next.Why != causeUnknown {
 		t.whyNoTTL = next.Why
 	}
 	return t, nil
