@@ -93,7 +93,7 @@ func TestRestrictionThatCoversTooLittleIsRefused(t *testing.T) {
 		{`routes: [{path: /a/, ` + office + `}, {path: /a/*, body_bytes: 1, access: {public: true}}]`, ""},
 		{`routes: [{path: /a, ` + office + `}, {path: /a/*, body_bytes: 1}]`, "warning: below a restricted exact path"},
 		{`routes: [{path: /a, ` + office + `}, {path: /a/*, body_bytes: 1, access: {public: true}}]`, ""},
-		{`routes: [{path: /a, ` + office + `}], ` + ruleFor("/a/*", "body_bytes: 1"), "warning: /a/example gets 400"},
+		{`routes: [{path: /a, ` + office + `}], ` + ruleFor("/a/*", "body_bytes: 1"), "warning: below it by a route"},
 		{`routes: [{path: /, ` + office + `}], ` + ruleFor("/*", "body_bytes: 1"), "error: only the home page"},
 		{`routes: [{path: /, body_bytes: 1}, {path: /metrics, ` + office + `}]`, ""},
 		{ruleFor("/", office), `error: hosts[0].rules[0].when.path[0]: "/" matches only the home page`},

@@ -34,7 +34,7 @@ func TestNamedPathsBelowAnExactRestriction(t *testing.T) {
 	}{
 		"the folder's route":    {routes: []Path{{Path: "/admin/*"}}, open: "/admin/users /admin/a/b"},
 		"a public route":        {routes: []Path{{Path: "/admin/*", Policy: publicPolicy}}, open: "/admin/users"},
-		"a public rule":         {rules: []Rule{{When: whenPath("/admin/*"), Policy: publicPolicy}}, open: "/admin/users"},
+		"a public rule":         {rules: []Rule{{When: whenPath("/admin/*"), Policy: publicPolicy}}, open: "/admin/a"},
 		"a route for the cache": {routes: []Path{{Path: "/admin/*", Policy: bypass}}, closed: "/admin/users"},
 		"a rule for the cache":  {rules: []Rule{{When: whenPath("/admin/*"), Policy: bypass}}, closed: "/admin/users"},
 		"a route for the cache inside an open route": {
@@ -67,6 +67,18 @@ func TestNamedPathsBelowAnExactRestriction(t *testing.T) {
 		expectOutcomes(t, name+", by a route", newTable(t, byRoute), want)
 		expectOutcomes(t, name+", by a rule", newTable(t, byRule), want)
 	}
+}
+
+// edge check recommends a public route for the paths below.
+func TestPublicRouteBelowKeepsTheExactRestriction(t *testing.T) {
+	below := Path{Path: "/admin/*", Policy: publicPolicy}
+	byRoute, byRule := simpleHost("web", "*"), simpleHost("web", "*")
+	byRoute.Routes = []Path{{Path: "/admin", Policy: loginPolicy}, below}
+	byRule.Routes = []Path{below}
+	byRule.Rules = []Rule{{When: whenPath("/admin"), Policy: loginPolicy}}
+	want := map[string]string{"checked": "/admin", "400": "/admin/", "open": "/admin/users"}
+	expectOutcomes(t, "by a route", newTable(t, byRoute), want)
+	expectOutcomes(t, "by a rule", newTable(t, byRule), want)
 }
 
 func TestOtherRulesForExactPaths(t *testing.T) {

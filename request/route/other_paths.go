@@ -67,8 +67,9 @@ func (e *exposureCheck) checkPattern(at, pattern string) {
 		text := "%s gets 400, because its content is restricted under another path: " +
 			"give it a route with its own access, or narrow that restriction"
 		if errors.Is(err, errBelowRestriction) {
+			// A public rule for /admin/* would also lift the password of /admin itself.
 			text = "%s gets 400, because it is below a restricted exact path: " +
-				"end that path's pattern with /*, or add access: {public: true} here"
+				"end that path's pattern with /*, or open the paths below it by a route with access: {public: true}"
 		}
 		e.warn.add(at, text, sample)
 	}
