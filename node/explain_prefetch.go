@@ -23,7 +23,7 @@ func (ex explainer) explainPrefetch(r *message.Request, explained *cache.Explana
 	case !r.Route.Prefetch.IsOn():
 		obstacle = "cache.prefetch is off for this request"
 	case !until.IsZero():
-		obstacle = "a browser has requested a service worker; without another such request, the rules return on " +
+		obstacle = "a client has requested a service worker; without another such request, the rules return on " +
 			until.UTC().Format(time.DateOnly)
 	case explained.Copy == nil || explained.Action == cache.ActionFetch:
 		obstacle = "only a cached page gets rules"

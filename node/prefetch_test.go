@@ -262,7 +262,8 @@ func TestChangesMakeChromiumForgetItsPrefetches(t *testing.T) {
 func TestServiceWorkerEndsTheOffer(t *testing.T) {
 	s := startPageSite(t, `
   - {names: [a.test, www.a.test], origin: pages, cache: {prefetch: press}}
-  - {names: [b.test], origin: pages, cache: {prefetch: press}}`)
+  - {names: [b.test], origin: pages, cache: {prefetch: press}}
+  - {names: [part.test], routes: [{path: /docs/*, origin: pages, cache: {prefetch: press}}]}`)
 	s.explainer().explain(view.ExplainQuery{URL: "http://a.test/sw.js", Headers: []string{"Service-Worker: script"}})
 	s.expect("a.test", "GET /"+chromiumClick+" > 200"+wantRules)
 	s.expect("www.a.test", "GET /sw.js | Service-Worker: script > 200")
@@ -271,6 +272,10 @@ func TestServiceWorkerEndsTheOffer(t *testing.T) {
 		t.Errorf("a page from the browser's cache still gets %s", rules)
 	}
 	s.expect("b.test", "GET /"+chromiumClick+" > 200"+wantRules)
+
+	// A browser keeps a worker whose script is gone.
+	s.expect("part.test", "GET /docs/"+chromiumClick+" > 200"+wantRules, "GET /sw.js | Service-Worker: script > 404",
+		"GET /docs/"+chromiumClick+" > 200"+wantNoRules)
 }
 
 func TestExplainSaysWhyAPageHasNoRules(t *testing.T) {
@@ -287,7 +292,7 @@ func TestExplainSaysWhyAPageHasNoRules(t *testing.T) {
 		{"a.test/new", "Accept: */*", "no rules: only a cached page"},
 		{"a.test/text", "Accept: */*", "no rules: the response is not HTML"},
 		{"a.test/own", "Accept: */*", "no rules: the page has its own"},
-		{"worker.test/", "Accept: */*", "no rules: a browser has requested a service worker"},
+		{"worker.test/", "Accept: */*", "no rules: a client has requested a service worker"},
 	} {
 		got := s.explainer().explain(view.ExplainQuery{URL: tt.url, Headers: []string{tt.header}})
 		if !strings.Contains(got.Prefetch, tt.want) {

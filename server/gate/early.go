@@ -6,7 +6,7 @@ package gate
 
 // decideEarly is decideRouted for a request in early data. It uses up no rate limit and takes no handler.
 func (x *Exchange) decideEarly() Decision {
-	if !x.isOpenToAll() || x.listener.LacksMemory() {
+	if !x.isOpenToAll() || x.endsPrefetchOffer() || x.listener.LacksMemory() {
 		return AwaitHandshake
 	}
 	if _, refused := x.checkAccess(); refused {
@@ -31,6 +31,7 @@ func (x *Exchange) isOpenToAll() bool {
 // ResumeAfterHandshake continues with a request in early data for which Decide has not returned SendHit.
 func (x *Exchange) ResumeAfterHandshake() Decision {
 	x.Request.EarlyData = false
+	x.noteServiceWorker()
 	if x.Reply.Status != 0 {
 		return SendReply
 	}

@@ -65,14 +65,17 @@ func (x *Exchange) mayOfferPrefetch(destination string) bool {
 	return !x.listener.hooks.HasServiceWorker(req.Route.Host)
 }
 
-// noteServiceWorker ends the offer for a host when a browser installs or updates a service worker.
+// endsPrefetchOffer reports whether the request installs or updates a service worker on a host that prefetches. Its
+// response does not matter, because a browser keeps the worker that it has when an update fails.
+func (x *Exchange) endsPrefetchOffer() bool {
+	rt := x.routeBeforeRules
+	return rt != nil && rt.HostPrefetch != "" && x.Request.FieldIs("service-worker", "script")
+}
+
+// noteServiceWorker ends the offer if the request calls for that, and is known to be no replay.
 func (x *Exchange) noteServiceWorker() {
-	req := &x.Request
-	if req.Route.HostPrefetch == "" {
-		return
-	}
-	if req.FieldIs("service-worker", "script") {
-		x.listener.hooks.NoteServiceWorker(req.Route.Host)
+	if !x.Request.EarlyData && x.endsPrefetchOffer() {
+		x.listener.hooks.NoteServiceWorker(x.routeBeforeRules.Host)
 	}
 }
 

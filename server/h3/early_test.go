@@ -51,14 +51,15 @@ type earlyVisit struct {
 	server  *testServer
 	tap     *wiretap
 	handled *atomic.Int64 // counts the requests under /h/
+	workers *atomic.Int64 // see setup.workers
 }
 
 // beginEarlyVisit starts a server, caches the paths on a first connection, and resumes that session.
 func beginEarlyVisit(t *testing.T, n *network, routes []route.Path, cached ...string) *earlyVisit {
 	t.Helper()
-	handled := new(atomic.Int64)
+	handled, workers := new(atomic.Int64), new(atomic.Int64)
 	count := func(http.ResponseWriter, *http.Request) { handled.Add(1) }
-	e := start(t, setup{network: n, allow0RTT: true, routes: routes, handler: count})
+	e := start(t, setup{network: n, allow0RTT: true, routes: routes, handler: count, workers: workers})
 	config := e.tls()
 	sessions := newSessionCache()
 	config.ClientSessionCache = sessions
@@ -85,7 +86,7 @@ func beginEarlyVisit(t *testing.T, n *network, routes []route.Path, cached ...st
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &earlyVisit{rawConn: newRawConn(t, q), server: e, tap: tap, handled: handled}
+	return &earlyVisit{rawConn: newRawConn(t, q), server: e, tap: tap, handled: handled, workers: workers}
 }
 
 // release lets the handshake complete.
@@ -217,6 +218,30 @@ func TestReplayReachesNothing(t *testing.T) {
 		n.tap.Store(nil)
 		if resp := newRawConn(t, e.dial()).sendRequest(headersFrame(getFields("/h/limited")...)).response(); resp.status() != "200" {
 			t.Errorf("the second request within the rate limit: %+v", resp)
+		}
+	})
+}
+
+// A request for a service worker ends prefetching on all nodes for a month, so it waits even if it is a hit.
+func TestReplayEndsNoPrefetchOffer(t *testing.T) {
+	runInSynctest(t, func(t *testing.T, n *network) {
+		prefetching := route.Path{Path: "/10", Cache: route.Cache{Prefetch: route.PrefetchOnPress}}
+		v := beginEarlyVisit(t, n, []route.Path{prefetching}, "/10")
+		script := v.get("/10", message.Field{Name: "service-worker", Value: "script"})
+		v.wantCounts(0, 1, 0)
+		recorded, _ := v.tap.packets()
+		v.release()
+		if resp := script.response(); resp.status() != "200" || v.workers.Load() != 1 {
+			t.Errorf("after the handshake: %+v, and %d workers are noted", resp, v.workers.Load())
+		}
+		_ = v.q.CloseWithError(codeNoError, "")
+		synctest.Sleep(time.Minute) // the server forgets the connection
+
+		v.replay(recorded)
+		v.wantCounts(0, 2, 0)
+		synctest.Sleep(11 * time.Second)
+		if noted := v.workers.Load(); noted != 1 {
+			t.Errorf("after the replay, %d workers are noted", noted)
 		}
 	})
 }

@@ -51,6 +51,8 @@ type setup struct {
 	allow0RTT bool
 	network   *network // nil means loopback
 	routes    []route.Path
+	// workers counts the noted requests for service workers.
+	workers *atomic.Int64
 }
 
 // testServer is a running engine under test.
@@ -138,6 +140,7 @@ func newGate(t testing.TB, o *setup) *gate.Gate {
 	t.Helper()
 	c := newCache(t)
 	hooks := wiretest.Hooks(t, []route.Host{{Names: []string{"edge.test"}, Policy: route.Policy{Origin: "o"}, Routes: o.routes}}, c.Lookup, o.handler)
+	hooks.NoteServiceWorker = func(string) { o.workers.Add(1) }
 	handler := hooks.Handler
 	hooks.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.URL.Path, "/h/") || r.URL.Path == "*" {
