@@ -23,7 +23,7 @@ const (
 	rulesRequest  = `GET /.edge/prefetch.json | Sec-Fetch-Dest: speculationrules | Sec-CH-UA: "Chromium"`
 	wantRules     = ` | Speculation-Rules: "/.edge/prefetch.json"`
 	wantNoRules   = " | !Speculation-Rules"
-	wantRefusal   = " > 412 | Cache-Control: no-store"
+	wantRefusal   = " > 412 | Cache-Control: no-store | Vary: ?" // the value is *, which a pattern cannot name
 	wantClearing  = ` | Clear-Site-Data: "prefetchCache"`
 )
 
@@ -206,7 +206,7 @@ func TestPrefetchesHaveTheirOwnRateLimit(t *testing.T) {
 	s := startPageSite(t, `
   - {names: [a.test], origin: pages, cache: {prefetch: hover}, access: {rates: [{requests: 2, per: 1h}]}}`)
 	s.expect("a.test", "GET /a > 200", rulesRequest+" > 200", "GET /a"+edgesPrefetch+" > 200", "GET /b"+edgesPrefetch+wantRefusal,
-		"GET /a"+edgesPrefetch+" > 429", "GET /a > 200", "GET /a > 429")
+		"GET /a"+edgesPrefetch+" > 429 | Vary: ?", "GET /a > 200", "GET /a > 429 | !Vary")
 }
 
 func TestPrefetchesAreCountedApart(t *testing.T) {

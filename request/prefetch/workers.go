@@ -1,7 +1,7 @@
 // Package prefetch remembers which hosts have a service worker, on all nodes and across restarts.
 //
 // edge offers no prefetching there. A worker can drop the tag by which edge recognises its own prefetches, so that they
-// would reach the origin. It can also store a refusal, and show it as the page.
+// would reach the origin.
 package prefetch
 
 import (
