@@ -111,7 +111,7 @@ type Places struct {
 
 // Leave configures when a running node is removed from DNS answers.
 type Leave struct {
-	// Removes a node from DNS answers if it is further behind on purges than this. Default: 10s.
+	// Removes a node from DNS answers if the node is more than this time behind on purges. Default: 10s.
 	Lag time.Duration `yaml:"lag"`
 	// Removes a node with a cold cache from DNS answers for up to five minutes, unless all nodes are cold.
 	// Default: true.

@@ -24,8 +24,8 @@ type DNSSEC struct {
 	// File with the zone's keys, from `edge dns key new`. Use the same file on every DNS server. It is
 	// reloaded when it changes. Default: no signing.
 	Keys string `yaml:"keys"`
-	// Validity period of signatures. They are renewed halfway, so use more than twice the longest TTL.
-	// Default: 72h.
+	// Validity period of signatures. Signatures are renewed halfway through this period, so use more than twice the
+	// longest TTL. Default: 72h.
 	Validity time.Duration `yaml:"validity"`
 }
 

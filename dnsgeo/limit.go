@@ -35,7 +35,7 @@ type ResponseLimits struct {
 	Proofs int `yaml:"proofs"`
 	// Maximum ratio of UDP response size to query size. Larger responses require TCP. Default: 12.
 	Amplification int `yaml:"amplification"`
-	// Sends one in this many rate-limited responses truncated instead of dropping it, so real resolvers
+	// Of this many rate-limited responses, one is sent truncated instead of being dropped, so that real resolvers
 	// can retry over TCP. Default: 2.
 	Slip int `yaml:"slip"`
 	// Networks exempt from rate limiting, such as monitoring systems.

@@ -19,7 +19,7 @@ import (
 
 // Affinity keeps the requests of a session at one endpoint.
 type Affinity struct {
-	// Name of a cookie that edge sets to remember the endpoint. Origins never receive it, so choose a name
+	// Name of a cookie that edge sets to remember the endpoint. Origins never receive the cookie, so choose a name
 	// that the application does not use.
 	Cookie string `yaml:"cookie"`
 	// Request header whose value is hashed to choose the endpoint.

@@ -24,8 +24,8 @@ type Retries struct {
 	Off bool `yaml:"off"`
 	// Maximum retries per request. `0` disables retries. Default: 2.
 	Max *int `yaml:"max"`
-	// Status codes that count as an endpoint failure and are retried on another endpoint, or with `s3` on
-	// the same one. Default: [502, 503, 504], with `s3` also 429 and 500.
+	// Status codes that count as an endpoint failure and are retried on another endpoint. With `s3`, the same
+	// endpoint is retried. Default: [502, 503, 504], with `s3` also 429 and 500.
 	Statuses []int `yaml:"statuses"`
 	// Maximum random delay before the first retry. It doubles with each retry; `0s` retries immediately.
 	// Default: 25ms.
@@ -34,8 +34,8 @@ type Retries struct {
 	BackoffMax time.Duration `yaml:"backoff_max"`
 	// Longest Retry-After delay that edge waits for before a retry. Default: 1s.
 	RetryAfterMax time.Duration `yaml:"retry_after_max"`
-	// Maximum extra load from retries and hedged requests together, in percent. Retries that leave an endpoint
-	// which is unreachable or out of service can exceed it. Default: 20.
+	// Maximum extra load from retries and hedged requests together, in percent. Retries can exceed this budget if
+	// they move a request away from an endpoint that is unreachable or out of service. Default: 20.
 	Budget int `yaml:"budget"`
 	// Retries and hedged requests allowed per 10 seconds regardless of `budget`. Default: 10.
 	BudgetMin int `yaml:"budget_min"`

@@ -29,9 +29,9 @@ type Config struct {
 	HTTPS []string `yaml:"https"`
 	// Enables HTTP/3. With `false`, no UDP port is opened for HTTPS. Default: true.
 	HTTP3 *bool `yaml:"http3"`
-	// Accepts 0-RTT requests over HTTP/3 (RFC 8470), which saves a returning visitor a round trip. Because they can be
-	// replayed, only hits on routes without access checks are served at once. Other requests wait for the handshake.
-	// Default: true.
+	// Accepts 0-RTT requests over HTTP/3 (RFC 8470), which saves a returning visitor a round trip. Because such
+	// requests can be replayed, only hits on routes without access checks are served at once. Other requests wait
+	// for the handshake. Default: true.
 	EarlyData *bool `yaml:"early_data"`
 	// Accepts HTTP/2 with prior knowledge on the plain HTTP listeners.
 	H2C bool `yaml:"h2c"`

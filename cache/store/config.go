@@ -30,18 +30,19 @@ type Config struct {
 
 // MemoryConfig bounds the memory tier.
 type MemoryConfig struct {
-	// Size of the memory cache, including headers, keys, the index and fetches in flight. Reducing it
-	// evicts immediately. Default: 256MiB.
+	// Size of the memory cache, including headers, keys, the index and fetches in flight. Reducing the size evicts
+	// objects immediately. Default: 256MiB.
 	Bytes unit.Bytes `yaml:"bytes"`
 }
 
 // DiskConfig is one directory of the disk tier.
 type DiskConfig struct {
-	// Cache directory, created if missing and used by one process at a time. If its device fails, the node
-	// logs an error, runs without it and retries; the directory then starts empty.
+	// Cache directory, created if missing and used by one process at a time. If the directory's device fails, the
+	// node logs an error, runs without the directory, and keeps trying to use it again. The directory then starts
+	// empty.
 	Path string `yaml:"path"`
-	// Maximum size of the cache directory; less is used if the file system lacks space. Reducing it evicts
-	// the oldest objects. Default: 10GiB.
+	// Maximum size of the cache directory; less is used if the file system lacks space. Reducing the size evicts the
+	// oldest objects. Default: 10GiB.
 	Bytes unit.Bytes `yaml:"bytes"`
 	// Maximum bytes written per second, to reduce device wear. Above this rate, new objects are not
 	// written to disk. Default: unlimited.

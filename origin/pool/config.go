@@ -76,7 +76,7 @@ type Health struct {
 	// Type of active health check: `http`, `tcp`, `udp` (streams only) or `off`. With `off`, only real
 	// traffic detects failures. Default: off.
 	Type string `yaml:"type"`
-	// Separate port for health checks. It receives no PROXY header. Default: the endpoint's port.
+	// Separate port for health checks. Checks on this port have no PROXY header. Default: the endpoint's port.
 	Port int `yaml:"port"`
 	// Path of HTTP health checks. Default: /.
 	Path string `yaml:"path"`
@@ -86,13 +86,13 @@ type Health struct {
 	Statuses []int `yaml:"statuses"`
 	// Text that must appear in the first 64 KiB of the health check response.
 	Body string `yaml:"body"`
-	// Payload of a TCP or UDP health check: text, or `hex:` followed by hexadecimal digits. Without it,
-	// UDP sends an empty datagram.
+	// Payload of a TCP or UDP health check: text, or `hex:` followed by hexadecimal digits. Without a payload, a UDP
+	// check sends an empty datagram.
 	Send string `yaml:"send"`
-	// Text or `hex:` bytes that must appear in the first 64 KiB of the reply to a TCP or UDP health check.
-	// Without it, no reply is required.
+	// Text or `hex:` bytes that must appear in the first 64 KiB of the reply to a TCP or UDP health check. If this
+	// key is unset, no reply is required.
 	Expect string `yaml:"expect"`
-	// Time between health checks, with 20 % jitter. While no endpoint works, one that is down is checked
+	// Time between health checks, with 20 % jitter. While no endpoint works, an endpoint that is down is checked
 	// again after at most a second. Default: 5s.
 	Interval time.Duration `yaml:"interval"`
 	// Maximum duration of one health check. Default: 2s.
@@ -117,16 +117,16 @@ type Breaker struct {
 	Requests int `yaml:"requests"`
 	// Period over which the failure ratio is measured. Default: 10s.
 	Window time.Duration `yaml:"window"`
-	// How long the circuit breaker stays open. The time doubles whenever it reopens. Default: 1s.
+	// How long the circuit breaker stays open. The time doubles whenever the breaker reopens. Default: 1s.
 	Open time.Duration `yaml:"open"`
-	// Maximum time that the circuit breaker stays open. It does not apply while no endpoint works: a failed
-	// one is then tested every `open`. Default: 30s.
+	// Maximum time that the circuit breaker stays open. While no endpoint works, the time does not grow, and a
+	// failed endpoint is tested at the interval `open`. Default: 30s.
 	OpenMax time.Duration `yaml:"open_max"`
-	// Concurrent test requests allowed while the circuit breaker is half-open. This many successes close
-	// it. Default: 3.
+	// Concurrent test requests allowed while the circuit breaker is half-open. This many successes close the
+	// breaker. Default: 3.
 	Trials int `yaml:"trials"`
-	// Panic threshold: if more than this percentage of endpoints is unavailable, all endpoints get
-	// traffic. Those with weight 0 do not count. Default: 100.
+	// Panic threshold: if more than this percentage of endpoints is unavailable, all endpoints get traffic.
+	// Endpoints with weight 0 do not count. Default: 100.
 	OpenShare int `yaml:"open_share"`
 }
 

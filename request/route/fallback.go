@@ -16,24 +16,24 @@ import (
 type Fallback struct {
 	// A single fallback origin; shorthand for `origins`.
 	Origin string `yaml:"origin"`
-	// Up to 8 origins to try in order for GET and HEAD, after a failure or a status in `statuses`. A
-	// response that replaces a 4xx can be cached; other replacements cannot. If 404 is listed, other
-	// methods go directly to the first of these origins that is an ordinary HTTP server.
+	// Up to 8 origins to try in order for GET and HEAD, after a failure or a status in `statuses`. A fallback's
+	// response can be cached only if it replaces a 4xx. If `statuses` lists 404, requests with other methods go
+	// directly to the first of these origins that is an ordinary HTTP server.
 	Origins []string `yaml:"origins"`
 	// Status codes from 400 to 599 that trigger the fallback. Default: [502, 503, 504].
 	Statuses []int `yaml:"statuses"`
 	// Rewrite for the fallback origins. `{}` sends the client's path and query unchanged. Default: the
 	// route's rewrite.
 	Rewrite *Rewrite `yaml:"rewrite"`
-	// Error page file, at most 1 MiB, sent when no origin responds. If `statuses` is set, it is the page
-	// for those statuses. It is read again on reload.
+	// Error page file, at most 1 MiB, sent when no origin responds. If `statuses` is set, the page is sent for those
+	// statuses. The file is read again on reload.
 	Page string `yaml:"page"`
-	// Status code for `page`. With `origins` and no `page`, it replaces a 200 from the last origin, which
-	// then serves as a source of error pages. Default: a page keeps the status that it replaces; an origin
-	// keeps its own.
+	// Status code for `page`. With `origins` and no `page`, this status replaces a 200 from the last origin, which
+	// then serves as a source of error pages. Default: a page keeps the status that it replaces; an origin keeps its
+	// own.
 	Status int `yaml:"status"`
-	// Error page files by status (`404`) or class (`5xx`). They replace the body of such responses from an
-	// origin or from edge.
+	// Error page files by status (`404`) or class (`5xx`). Each page replaces the body of the responses with that
+	// status, whether they come from an origin or from edge.
 	Pages map[string]string `yaml:"pages"`
 
 	// Resolved holds Page and Pages by status. It is set during compilation.

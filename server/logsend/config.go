@@ -13,7 +13,8 @@ const destinationsMax = 8
 
 // Destination is a bucket or a collector that receives the access log.
 type Destination struct {
-	// Origin that receives the log. One with `s3` gets objects, and any other POST requests.
+	// Origin that receives the log. An origin with `s3` gets the log as objects, and any other origin gets POST
+	// requests.
 	Origin string `yaml:"origin"`
 	// Path and query of the POST requests. Default: /.
 	Path string `yaml:"path"`

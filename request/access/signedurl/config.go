@@ -28,9 +28,8 @@ type Config struct {
 	// Parameter that holds the expiry time, in Unix seconds. URLs never expire if `text` has no
 	// `{expires}`. Default: query.expires.
 	Expires string `yaml:"expires"`
-	// Verifies Amazon CloudFront signed URLs; excludes the other keys of `signed`. Maps each
-	// Key-Pair-Id to a PEM file with its RSA
-	// public key.
+	// Verifies Amazon CloudFront signed URLs, and cannot be combined with the other keys of `signed`. Maps each
+	// Key-Pair-Id to a PEM file with its RSA public key.
 	CloudFrontKeys map[string]string `yaml:"cloudfront_keys"`
 }
 
