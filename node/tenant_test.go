@@ -17,7 +17,9 @@ import (
 	"time"
 
 	"edgecdn/admin"
+	"edgecdn/admin/view"
 	"edgecdn/internal/testseed"
+	"edgecdn/origin"
 )
 
 const tenantNeighbours = 29
@@ -41,7 +43,10 @@ admin:
 hosts:
   - names: [own.test]
     origin: foreign-web
-    routes: [{path: /bypass/*, cache: {bypass: true}}, {path: /ask/*, access: {ask: {origin: foreign-login}}}]
+    routes:
+      - {path: /bypass/*, cache: {bypass: true}}
+      - {path: /ask/*, access: {ask: {origin: foreign-login}}}
+      - {path: /rewritten/*, rewrite: {add_prefix: /foreign-folder}}
   - {names: [foreign.wild.test, "*.wild.test"], origin: foreign-web}
   - {names: [foreign.shared.test, own.shared.test], origin: foreign-web, cache: {key: {host: false}}}
 `, operatorHash, strings.Join(admin.AllScopes(), ", "), tenantHash)
@@ -70,7 +75,9 @@ func (tt *tenantTrial) foreignHost() string {
 	return tt.pick("foreign.wild.test", "foreign2.wild.test", "foreign.shared.test", numbered, numbered)
 }
 
-func (tt *tenantTrial) ownPath() string { return tt.pick("/common", "/bypass/a", "/ask/a", "/own") }
+func (tt *tenantTrial) ownPath() string {
+	return tt.pick("/common", "/bypass/a", "/ask/a", "/rewritten/a", "/own")
+}
 
 func (tt *tenantTrial) sendTraffic() {
 	const cacheable = " | X-Say: Cache-Control: max-age=600"
@@ -81,6 +88,7 @@ func (tt *tenantTrial) sendTraffic() {
 			tt.send(tt.ownHost(), "GET "+tt.ownPath()+" | X-Forwarded-For: 192.0.2.7"+cacheable)
 		}
 	}
+	tt.send("own.test", "GET /ask/refused | X-Forwarded-For: 192.0.2.7 | X-Say: :status: 403")
 	var purge struct{ ID string }
 	body := `{"urls": ["http://foreign0.test/foreign", "http://foreign.shared.test/own", "http://own.test/own"]}`
 	tt.operator.call("POST", "/v1/purges", body, "", http.StatusAccepted, &purge)
@@ -189,9 +197,23 @@ func TestTenantLearnsNothingOfOtherSites(t *testing.T) {
 			}
 		}
 	}
-	for _, own := range []string{`"host":"own.wild.test"`, `"host":"own.shared.test"`, "192.0.2.7", "cache.bypass is set", `"copy"`} {
+	if found := regexp.MustCompile(`"(why|action)":"[^"]*\(hidden\)[^"]*`).FindString(seen); found != "" {
+		t.Errorf("the tenant cannot read %s: list the text in admin/view/tenant_texts.go", found)
+	}
+	for _, own := range []string{
+		`"host":"own.wild.test"`, `"host":"own.shared.test"`, "192.0.2.7", "cache.bypass is set", `"copy"`,
+		"not authorised",
+	} {
 		if !strings.Contains(seen, own) {
 			t.Errorf("the tenant never saw %s", own)
+		}
+	}
+}
+
+func TestTenantReadsEveryKindOfFailedFetch(t *testing.T) {
+	for _, kind := range origin.Kinds {
+		if text := view.Reason(string(kind)); view.ReasonForTenant(text) != text {
+			t.Errorf("%q is hidden: list the text in admin/view/tenant_texts.go", text)
 		}
 	}
 }

@@ -111,12 +111,20 @@ func (s *scan) addAnswer(node string, a *answer) {
 	for name, list := range s.top {
 		for _, row := range a.Top[name] {
 			if len(s.query.AllowedHosts) > 0 {
-				row.Key = view.WithoutPosition(row.Key)
-				row.Why = view.WithoutPosition(row.Why)
+				row = row.forTenant(name)
 			}
 			list.add(row)
 		}
 	}
+}
+
+// forTenant returns what a token for some hosts may see of a row of a list.
+func (r Row) forTenant(list string) Row {
+	r.Why = view.ReasonForTenant(r.Why)
+	if list == "reasons" {
+		r.Key = view.ReasonForTenant(r.Key)
+	}
+	return r
 }
 
 func (h *History) ask(ctx context.Context, m view.Member, q *Query) (a answer) {

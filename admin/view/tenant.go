@@ -55,7 +55,7 @@ func (e *Entry) forTenant() Entry {
 	own := Entry{
 		Time: e.Time, ID: e.ID, Trace: e.Trace, Client: e.Client, Method: e.Method, Scheme: e.Scheme, Host: e.Host,
 		Target: e.Target, Protocol: e.Protocol, Status: e.Status, Bytes: e.Bytes, MS: e.MS, Kind: e.Kind,
-		Outcome: e.Outcome, Why: WithoutPosition(e.Why), Aborted: e.Aborted, Agent: e.Agent,
+		Outcome: e.Outcome, Why: ReasonForTenant(e.Why), Aborted: e.Aborted, Agent: e.Agent,
 		Referrer: e.Referrer, Origin: hide(e.Origin), FetchMS: e.FetchMS, Tries: e.Tries, Abandoned: e.Abandoned,
 	}
 	for _, try := range e.TryList {
@@ -69,15 +69,6 @@ func hide(name string) string {
 		return ""
 	}
 	return hidden
-}
-
-// WithoutPosition removes what ReasonWithPosition has added.
-func WithoutPosition(why string) string {
-	start, _, found := strings.Cut(why, bypassIsSet+" at ")
-	if !found {
-		return why
-	}
-	return start + bypassIsSet + strings.Repeat(")", strings.Count(start, "("))
 }
 
 // A Tenant is a token that may not read the configuration.
@@ -95,18 +86,16 @@ func (e *Explanation) For(t Tenant) *Explanation {
 	return own
 }
 
-var (
-	// routeOrRule matches the part of a line of Rules that is the same wherever the host is written.
-	routeOrRule = regexp.MustCompile(`^hosts\[\d+\]\.(\w+\[\d+\])`)
-	loginOrigin = regexp.MustCompile(`if origin \S+ allows`)
-)
+// routeOrRule matches the part of a line of Rules that is the same wherever the host is written.
+var routeOrRule = regexp.MustCompile(`^hosts\[\d+\]\.(\w+\[\d+\])`)
 
+// forTenant omits Target, because a rewrite may add a folder of the origin or a secret.
 func (n *NodeExplanation) forTenant(t Tenant) NodeExplanation {
 	own := NodeExplanation{
-		Node: n.Node, Hit: n.Hit, Action: loginOrigin.ReplaceAllString(n.Action, "if the login service allows"),
-		Why: WithoutPosition(n.Why), Reason: n.Reason, Remedy: n.Remedy, URL: n.URL, Route: n.Route, Status: n.Status,
-		Location: n.Location, Target: n.Target, Bypass: n.Bypass, Note: n.Note, Image: n.Image, Vary: n.Vary,
-		Variants: n.Variants, Prefetch: n.Prefetch, SeenAt: n.SeenAt, LastStatus: n.LastStatus,
+		Node: n.Node, Hit: n.Hit, Action: actionForTenant(n.Action), Why: ReasonForTenant(n.Why), Reason: n.Reason,
+		Remedy: n.Remedy, URL: n.URL, Route: n.Route, Status: n.Status, Location: n.Location, Bypass: n.Bypass,
+		Note: noteForTenant(n.Note), Image: imageForTenant(n.Image), Vary: n.Vary, Variants: n.Variants,
+		Prefetch: n.Prefetch, SeenAt: n.SeenAt, LastStatus: n.LastStatus,
 	}
 	if firstName, pattern, _ := strings.Cut(n.Route, " "); !t.Covers(firstName) {
 		own.Route = pattern

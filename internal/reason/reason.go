@@ -81,6 +81,15 @@ func Parse(token string) Reason {
 	return unknown
 }
 
+// All yields the reasons of this release, in no order.
+func All(yield func(Reason) bool) {
+	for _, known := range table {
+		if !yield(known.reason) {
+			return
+		}
+	}
+}
+
 // String returns the token, or "" for None.
 func (r Reason) String() string { return r.token }
 
