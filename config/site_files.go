@@ -8,6 +8,7 @@ import (
 	"maps"
 	"os"
 	"slices"
+	"syscall"
 )
 
 // SiteFiles returns the files and directories of hosts, origins and certificates, each with the indexes of the hosts
@@ -41,8 +42,8 @@ func (c *Config) findSiteFiles() map[string][]int {
 	return hostsByPath
 }
 
-// CheckNewSiteFiles returns an error if the configuration on disk names a site's file that is missing, and that the
-// active configuration does not name. A new process would start without that file, and fail a site that works.
+// CheckNewSiteFiles returns an error if the configuration on disk names a site's file that cannot be read, and that
+// the active configuration does not name. A new process would start without that file, and fail a site that works.
 func (r *Reloader) CheckNewSiteFiles() error {
 	current := r.Current()
 	if r.path == "" || (fileDigest(r.path) == current.hash && len(current.Include) == 0) {
@@ -52,14 +53,37 @@ func (r *Reloader) CheckNewSiteFiles() error {
 	if err != nil {
 		return nil // the new process reports it, or is a release that understands the file
 	}
+	isDirectory := map[string]bool{}
+	for _, o := range next.Origins {
+		isDirectory[o.Directory] = true
+	}
 	var problems []error
 	for _, path := range slices.Sorted(maps.Keys(next.SiteFiles())) {
 		if _, known := current.SiteFiles()[path]; known || len(problems) == problemsMax {
 			continue
 		}
-		if _, err := os.Stat(path); err != nil {
+		if err := checkReadable(path, isDirectory[path]); err != nil {
 			problems = append(problems, fmt.Errorf("the configuration names a new file: %w", err))
 		}
 	}
 	return errors.Join(problems...)
+}
+
+// checkReadable opens a file or directory, without waiting if it is a pipe.
+func checkReadable(path string, wantsDirectory bool) error {
+	file, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	info, err := file.Stat()
+	switch {
+	case err != nil:
+		return err
+	case wantsDirectory && !info.IsDir():
+		return fmt.Errorf("%s is not a directory", path)
+	case !wantsDirectory && info.IsDir():
+		return fmt.Errorf("%s is a directory", path)
+	}
+	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"edgecdn/admin/view"
@@ -121,6 +122,43 @@ func TestReloadRefusesNewMistakesInFiles(t *testing.T) {
 		t.Error("a password file without entries was accepted")
 	}
 	s.expect("users.test", "GET /staff/a"+aliceAuthHeader+" > 200")
+}
+
+func TestRestartRefusesNewPathsThatExistButCannotBeRead(t *testing.T) {
+	s := startRuleSite(t, sitesWithFiles, siteFileContents...)
+	s.writeFiles("folder/file")
+	socket := filepath.Join(s.dir, "socket") // it stands for a file without permission, which root could read
+	if err := syscall.Mknod(socket, syscall.S_IFSOCK|0o600, 0); err != nil {
+		t.Skip(err)
+	}
+	for name, wrong := range map[string]string{"/public": "/folder/file", "/users": "/folder", "/secrets": "/socket"} {
+		s.save(s.dir+name, s.dir+wrong)
+		if err := s.reloader.CheckNewSiteFiles(); err == nil {
+			t.Errorf("a restart with %s in place of %s is not refused", wrong, name)
+		}
+		s.edit(s.dir+wrong, s.dir+name)
+	}
+}
+
+func TestMissingPasswordFileOpensNoCachedPage(t *testing.T) {
+	s := startRuleSite(t, `
+origins: {web: {url: WEB}}
+hosts:
+  - {names: ["*"], origin: web}
+  - names: [a.test, "*.a.test"]
+    origin: web
+    cache: {key: {host: false}}
+    routes: [{path: /staff/*, access: {users_file: DIR/users}}]`, "users=alice:"+aliceHash)
+	s.expect("a.test", "GET /staff/a"+aliceAuthHeader+" > 200")
+	s.expect("b.a.test", "GET /staff/a"+aliceAuthHeader+" > 200 | Cache-Status: *hit*")
+	if err := os.Remove(filepath.Join(s.dir, "users")); err != nil {
+		t.Fatal(err)
+	}
+	s.mustReload()
+	for _, host := range []string{"a.test", "b.a.test"} {
+		s.expect(host, "GET /staff/a > 503", "HEAD /staff/a > 503", "GET /staff/a"+aliceAuthHeader+" > 503",
+			"GET /staff/a | Cache-Control: only-if-cached > 503", "GET /a > 200")
+	}
 }
 
 func TestToleranceAtStart(t *testing.T) {
