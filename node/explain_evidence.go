@@ -33,6 +33,9 @@ func (ex explainer) explainRemedy(e *view.NodeExplanation, r *message.Request, w
 		return
 	}
 	last := ex.view.LastFetch(r.Host, r.Target)
+	if last.Scheme != r.Scheme && last.Text == "" { // that response was meant for another key
+		last = view.Fetch{}
+	}
 	age := time.Since(last.At)
 	wasError := last.Status >= 400 && last.Text != ""
 	if !isPlainMiss && (!wasError || age > markLifetime) {

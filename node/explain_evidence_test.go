@@ -27,3 +27,13 @@ hosts: [{names: [a.test], origin: web}]`)
 		}
 	}
 }
+
+func TestResponseForHTTPIsNoLostCopyForHTTPS(t *testing.T) {
+	s := startRuleSite(t, `origins: {web: {url: "WEB"}}
+hosts: [{names: [a.test], origin: web}]`)
+	s.expect("a.test", "GET /page > 200")
+	s.awaitRecorded(1)
+	if e := s.explainer().explain(view.ExplainQuery{URL: "https://a.test/page"}); e.Why != causeUnknown {
+		t.Errorf("got %q with the remedy %q, want %q", e.Why, e.Remedy, causeUnknown)
+	}
+}

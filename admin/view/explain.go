@@ -257,6 +257,7 @@ func (v *View) explainLocal(q ExplainQuery) NodeExplanation {
 // Fetch describes a recorded GET that was no hit.
 type Fetch struct {
 	At        time.Time
+	Scheme    string
 	Status    int
 	Abandoned bool
 	// Reason and Text say why the response was not stored. They are empty if it could be cached.
@@ -278,7 +279,7 @@ func (c *recorder) LastFetch(host, target string) (last Fetch) {
 			if r.Target != target || r.Host != host || !isFetch || !ended.After(last.At) || ended.Before(c.forgottenAt()) {
 				continue
 			}
-			last = Fetch{At: ended, Status: r.Status, Abandoned: r.wasAbandoned()}
+			last = Fetch{At: ended, Scheme: strings.Clone(r.Scheme), Status: r.Status, Abandoned: r.wasAbandoned()}
 			if r.Kind == Uncacheable || r.Detail == reason.FirstRequest.String() {
 				d := r.diagnose()
 				last.Reason = reason.Parse(d.cause)
