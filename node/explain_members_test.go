@@ -19,7 +19,9 @@ hosts: [{names: [a.test], origin: web}]`)
 		{"/session", "Cookie: PHPSESSID=secret", "cookie PHPSESSID", reason.LoginCookie},
 		{"/key", "X-API-Key: secret", "header x-api-key", reason.CredentialHeader},
 	} {
-		s.expect("a.test", "GET "+c.path+page+" > 200", "GET "+c.path+" | "+c.header+page+" > 200")
+		s.expect("a.test", "GET "+c.path+page+" > 200")
+		s.awaitRecorded(2*i + 1) // otherwise the guest's request may end last
+		s.expect("a.test", "GET "+c.path+" | "+c.header+page+" > 200")
 		s.awaitRecorded(2 * (i + 1))
 		url := "http://a.test" + c.path
 		asked := s.explainer().explain(view.ExplainQuery{URL: url, Headers: []string{c.header}})
