@@ -3,9 +3,7 @@ package admin
 // form.go reads the small JSON bodies that the dashboard's forms and the commands send, and reports their mistakes.
 
 import (
-	"encoding/json"
 	"errors"
-	"fmt"
 	"net/http"
 
 	"edgecdn/internal/typed"
@@ -16,16 +14,11 @@ const formBytesMax = 1 << 20
 
 // decodeForm decodes the body into form. example shows a valid body.
 func decodeForm(w http.ResponseWriter, r *http.Request, form any, example string) error {
-	decoder := json.NewDecoder(http.MaxBytesReader(w, r.Body, formBytesMax))
-	decoder.DisallowUnknownFields()
-	err := decoder.Decode(form)
+	err := readJSON(http.MaxBytesReader(w, r.Body, formBytesMax), form, example)
 	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
 		return errors.New("a field is too long: together they have more than 1 MiB")
 	}
-	if err != nil {
-		return fmt.Errorf("the body must be JSON such as %s: %w", example, err)
-	}
-	return nil
+	return err
 }
 
 // writeError is writeProblem for an error that may be about one field.

@@ -3,10 +3,7 @@ package admin
 // nodes_api.go lists the cluster's nodes and lets operators mark them as out, in or gone.
 
 import (
-	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"time"
 )
@@ -106,14 +103,9 @@ func (s *Server) listNodes(w http.ResponseWriter, _ *http.Request) {
 func (s *Server) changeNodes(w http.ResponseWriter, r *http.Request) {
 	c := credentialOf(r)
 	var change NodeChange
-	decoder := json.NewDecoder(http.MaxBytesReader(w, r.Body, nodeChangeBytesMax))
-	decoder.DisallowUnknownFields()
-	err := decoder.Decode(&change)
-	if err == nil && decoder.Decode(new(any)) != io.EOF {
-		err = errors.New("unexpected data after the object")
-	}
-	if err != nil {
-		writeProblem(w, http.StatusBadRequest, `the body must be JSON such as {"action":"out","target":"edge-fra-1"}: `+err.Error())
+	body := http.MaxBytesReader(w, r.Body, nodeChangeBytesMax)
+	if err := readJSON(body, &change, `{"action":"out","target":"edge-fra-1"}`); err != nil {
+		writeProblem(w, http.StatusBadRequest, err.Error())
 		return
 	}
 	change.By = c.name

@@ -3,13 +3,11 @@ package admin
 // preload_api.go serves the REST API for preloads.
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
-	"strings"
 	"time"
 
 	"edgecdn/cache/preload"
@@ -87,7 +85,7 @@ func (s *Server) startPreload(r *http.Request, c *credential, slots chan struct{
 		preloader.Stats().Limited.Add(1)
 		return nil, http.StatusUnprocessableEntity, fmt.Errorf("%w: split the preload", err)
 	} else if err != nil {
-		return nil, http.StatusBadRequest, fmt.Errorf(`the body must be JSON such as {"urls": ["..."]}: %.200s`, strings.TrimPrefix(err.Error(), "json: "))
+		return nil, http.StatusBadRequest, err
 	}
 	switch job, err = preloader.Start(q, c.name, c.coversHost); {
 	case errors.Is(err, preload.ErrForbidden):
@@ -108,12 +106,7 @@ func decodePreload(body io.Reader, q *preload.Request) error {
 	if err != nil {
 		return err
 	}
-	decoder := json.NewDecoder(bytes.NewReader(bytes.TrimPrefix(raw, []byte("\ufeff"))))
-	decoder.DisallowUnknownFields()
-	if err = decoder.Decode(q); err == nil && decoder.More() {
-		return errors.New("unexpected data after the object")
-	}
-	return err
+	return decodeJSON(raw, q, `{"urls": ["..."]}`)
 }
 
 // visiblePreloads returns a token's own jobs, or all if it has the scope read.

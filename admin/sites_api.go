@@ -4,7 +4,6 @@ package admin
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"mime"
@@ -268,10 +267,9 @@ func readFileList(r *http.Request) ([]publish.File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %v", publish.ErrInvalid, err)
 	}
-	decoder := json.NewDecoder(strings.NewReader(text))
-	decoder.DisallowUnknownFields()
-	if err := decoder.Decode(&list); err != nil {
-		return nil, fmt.Errorf(`%w: the body must be JSON such as {"files":[{"path":"index.html","sha256":"...","size":512}]}: %v`, publish.ErrInvalid, err)
+	const example = `{"files":[{"path":"index.html","sha256":"...","size":512}]}`
+	if err := decodeJSON([]byte(text), &list, example); err != nil {
+		return nil, fmt.Errorf("%w: %v", publish.ErrInvalid, err)
 	}
 	return list.Files, nil
 }

@@ -4,13 +4,8 @@ package admin
 // validate control of a domain.
 
 import (
-	"bytes"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
 	"net/http"
-	"strings"
 	"time"
 )
 
@@ -91,18 +86,10 @@ func (s *Server) putTXT(w http.ResponseWriter, r *http.Request) {
 // records.
 func readTXTRecord(w http.ResponseWriter, r *http.Request) (record TXTRecord, add bool, err error) {
 	record = TXTRecord{Name: r.PathValue("name")}
-	raw, err := io.ReadAll(http.MaxBytesReader(w, r.Body, txtBodyBytesMax))
-	if err != nil {
-		return record, false, fmt.Errorf("cannot read the body: %w", err)
-	}
 	var body txtRequestBody
-	decoder := json.NewDecoder(bytes.NewReader(raw))
-	decoder.DisallowUnknownFields()
-	if err = decoder.Decode(&body); err == nil && len(bytes.TrimSpace(raw[decoder.InputOffset():])) > 0 {
-		err = errors.New("unexpected data after the object")
-	}
+	err = readJSON(http.MaxBytesReader(w, r.Body, txtBodyBytesMax), &body, `{"values": ["..."], "lifetime": "1h"}`)
 	if err != nil {
-		return record, false, fmt.Errorf(`the body must be JSON such as {"values": ["..."], "lifetime": "1h"}: %s`, strings.TrimPrefix(err.Error(), "json: "))
+		return record, false, err
 	}
 	lifetime := txtLifetimeDefault
 	if body.Lifetime != "" {

@@ -53,7 +53,7 @@ func TestTXTRecordsAPI(t *testing.T) {
 		{"PUT", "/v1/dns/txt/www.example.com", `{"values": ["one"]}`, 422, "no underscore"},
 		{"PUT", path, `{"values": ["one"], "lifetime": "soon"}`, 422, "not a valid duration"},
 		{"PUT", path, `{"value": "one"}`, 422, "unknown field"},
-		{"PUT", path, `{"values": ["one"]} {}`, 422, "unexpected data after the object"},
+		{"PUT", path, `{"values": ["one"]} {}`, 422, "after top-level value"},
 		{"PUT", path, `{"values": ["` + strings.Repeat("x", txtBodyBytesMax) + `"]}`, 422, "cannot read the body"},
 		{"PUT", path, "", 422, "the body must be JSON"},
 		{"DELETE", path, "", 200, `"records": []`},
