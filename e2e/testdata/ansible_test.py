@@ -6,6 +6,7 @@ import importlib.util
 import json
 import os
 import pathlib
+import re
 import tempfile
 import types
 import unittest
@@ -285,28 +286,45 @@ class RunningNode(unittest.TestCase):
         self.assertEqual(outcome(OK, errors, maintenance=["shop.test"]), "kept")
         self.assertEqual(outcome(MAINTENANCE, errors, maintenance=["www.test"]), "undone")
 
-    def test_stalled_disk_only_warns(self):
-        source = pathlib.Path(__file__).resolve().parents[2] / "node" / "problem_types.go"
-        self.assertIn(f'"{node.STALLED_DISK}"', source.read_text())
-        state = {"not_ready": [], "problems": [{"level": "degraded", "what": node.STALLED_DISK, "nodes": ["a"]}]}
-        with mock.patch.object(node, "status", lambda: (state, "")):
-            self.assertEqual(self.outcome([OK], [OK]), "warned")
+    def outcome_of_problems(self, before, after):
+        def status():
+            return {"not_ready": [], "problems": after if self.config.read_text() == "new" else before}, ""
 
-    def test_closed_address_and_removed_certificate_only_warn(self):
-        source = pathlib.Path(__file__).resolve().parents[2] / "node" / "problem_types.go"
-        critical = [rest.split('"')[1] for rest in source.read_text().split("view.Critical,")[1:]]
-        for kind in node.WARNING_KINDS:
-            self.assertIn(kind, critical)
-            problem = {"level": "critical", "what": kind.replace("NAME", "b"), "kind": kind, "nodes": ["a"]}
+        with mock.patch.object(node, "status", status):
+            return self.outcome([OK], [OK])
 
-            def status(new=problem):
-                return {"not_ready": [], "problems": [new] if self.config.read_text() == "new" else []}, ""
+    def test_codes_and_titles_are_those_of_edge(self):
+        manual = (ROLE.parents[3] / "docs/reference/problems.md").read_text()
+        for code in (*node.WARNING_CODES, *node.FLOOD_CODES):
+            self.assertIn(code, node.TITLES_WITHOUT_CODES)
+        for code, title in node.TITLES_WITHOUT_CODES.items():
+            self.assertRegex(manual, rf"\| `{code}` \| \w+ \| {re.escape(title)} \|")
 
-            with mock.patch.object(node, "status", status):
-                self.assertEqual(self.outcome([OK], [OK]), "warned", kind)
+    def test_closed_address_removed_certificate_and_stalled_disk_only_warn(self):
+        for code in node.WARNING_CODES:
+            for problem in ({"what": node.TITLES_WITHOUT_CODES[code].replace("NAME", "b")}, {"what": "reworded", "code": code}):
+                self.assertEqual(self.outcome_of_problems([], [{"level": "critical", **problem}]), "warned", problem)
+
+    def test_problem_is_known_by_its_code(self):
+        def problem(what, code="", *subjects, **more):
+            return {"level": "critical", "what": what, **({"code": code, "subjects": list(subjects)} if code else {}), **more}
+
+        for before, after, want in [
+            (problem("stream a is down", "stream-down", "a"), problem("reworded", "stream-down", "a"), "kept"),
+            (problem("the same", "stream-down", "a"), problem("the same", "stream-down", "b"), "undone"),
+            (problem("more", "stream-down", omitted=1), problem("reworded", "stream-down", "b"), "kept"),
+            (problem("more", "stream-down", omitted=1), problem("reworded", "origin-down", "b"), "undone"),
+            # One side is release 0.12.
+            (problem("origin a is down"), problem("reworded", "origin-down", "a"), "kept"),
+            (problem("origin a is down"), problem("origin b is down", "origin-down", "b"), "undone"),
+            (problem("stream a is down"), problem("stream a is down", "stream-down", "a"), "kept"),
+            (problem("stream a is down", "stream-down", "a"), problem("stream a is down"), "kept"),
+            (problem("stream a is down"), problem("stream b is down", "stream-down", "b"), "undone"),
+        ]:
+            self.assertEqual(self.outcome_of_problems([before], [after]), want, (before, after))
 
     def test_summary_is_no_new_problem(self):
-        self.assertEqual(node.critical({"problems": [{"level": "critical", "what": 'more like "origin NAME is down"', "omitted": 2}]}), set())
+        self.assertEqual(node.critical({"problems": [{"level": "critical", "what": 'more like "origin NAME is down"', "omitted": 2}]}), [])
 
     def test_problem_that_was_omitted_is_not_new(self):
         down = {"level": "critical", "what": "origin k is down", "kind": "origin NAME is down"}
