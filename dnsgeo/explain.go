@@ -4,10 +4,12 @@ package dnsgeo
 
 import (
 	"fmt"
+	"net/netip"
 
 	"github.com/miekg/dns"
 
 	"edgecdn/dnsgeo/geo"
+	"edgecdn/internal/typed"
 )
 
 // LocateResult describes the answer that a client would get, with the reasons for it.
@@ -27,9 +29,9 @@ type LocateResult struct {
 // Locate explains the answer that a client, given as an address or a network, would get for a dynamic
 // name. If name is "", the first dynamic name is used.
 func (r *Responder) Locate(client, name string) (*LocateResult, error) {
-	network, err := geo.ParseNetwork(client)
+	network, err := readClient(client)
 	if err != nil {
-		return nil, fmt.Errorf("%q is not an address or a network, such as 192.0.2.1 or 192.0.2.0/24", client)
+		return nil, err
 	}
 	s := r.snap.Load()
 	d, err := s.zones.findDynamic(name)
@@ -44,7 +46,8 @@ func (r *Responder) Locate(client, name string) (*LocateResult, error) {
 	c := pickNodes(&location, network, s.fleet, d, bothFamilies, trace)
 	trace.addOmitted(s.fleet, d)
 	out := &LocateResult{
-		Address: client, Location: location, Network: prefix.Masked().String(), Name: d.name, TTL: int(d.ttl),
+		Address: typed.Text(client), Location: location,
+		Network: prefix.Masked().String(), Name: d.name, TTL: int(d.ttl),
 		Scope: max(prefix.Bits(), int(c.hashedPrefixBits)), Down: c.allNodesDown, Reasons: trace.list, Addresses: []string{}, Records: []string{},
 	}
 	for _, qtype := range []uint16{dns.TypeA, dns.TypeAAAA, dns.TypeHTTPS} {
@@ -63,12 +66,25 @@ func (r *Responder) Locate(client, name string) (*LocateResult, error) {
 	return out, nil
 }
 
+// readClient reads an address or a network as people type it.
+func readClient(client string) (netip.Prefix, error) {
+	network, err := typed.Network("address", client)
+	if err != nil {
+		return netip.Prefix{}, err
+	}
+	if !network.IsValid() {
+		return netip.Prefix{}, typed.Invalid("address", client, "is empty: use a form such as 192.0.2.7 or 192.0.2.0/24")
+	}
+	return geo.ParseNetwork(network.String()) // it clears the host bits, and unmaps IPv4
+}
+
 // findDynamic returns the dynamic name that matches name, which may be a wildcard. For "", it returns
 // the first one.
 func (z *zones) findDynamic(name string) (*dynamicName, error) {
 	if len(z.dynamicNames) == 0 {
 		return nil, fmt.Errorf("no dynamic name is configured: add one under dns.zones[].dynamic")
 	}
+	name = typed.Host(name)
 	if name == "" {
 		return z.dynamicNames[0], nil
 	}
@@ -78,5 +94,5 @@ func (z *zones) findDynamic(name string) (*dynamicName, error) {
 			return o.dynamic, nil
 		}
 	}
-	return nil, fmt.Errorf("%s is not a dynamic name: choose one from dns.zones[].dynamic", name)
+	return nil, typed.Invalid("name", name, "is not a dynamic name: choose one from dns.zones[].dynamic")
 }

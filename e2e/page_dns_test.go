@@ -108,8 +108,9 @@ func TestPageForStandaloneDNS(t *testing.T) {
 	p.awaitText("#config-warnings", `^1 warning about the configuration\s+\S+ dns.response_limits.slip: [^(]+$`)
 
 	p.explainClient("<img/src=x>")
-	p.awaitText("#notice", `"<img/src=x>" is not an address`)
-	p.explainClient("213.87.0.1")
+	p.awaitText("#notice", `"<img/src=x>" is not a valid address`)
+	p.await("$('#locate [name=address]').ariaInvalid === 'true'")
+	p.explainClient(" 213.87.0.1 ")
 	p.awaitText("#location", `RU EU[^]*A 192\.0\.2\.1\n[^]*site fra: number 1: \d+ km via Moscow`)
 	for _, width := range []int64{390, 720, 1440} {
 		p.must(nil, chromedp.Do(p.ctx, chromedp.EmulateViewport(width, 900)))

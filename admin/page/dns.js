@@ -142,5 +142,5 @@ export const dns = {
   forget() {
     world = undefined;
   },
-  forms: { locate: ({ name, address }) => go("dns", { name, address: address.trim() }) },
+  forms: { locate: ({ name, address }) => go("dns", { name, address }) },
 };
