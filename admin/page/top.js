@@ -4,7 +4,8 @@ import { bytes, fromCache, millis, percent, short, some } from "./format.js";
 import { blockLink } from "./measures.js";
 import { may } from "./session.js";
 
-export const sampleNote = "Above about 1,000 requests a second on a node, top lists are estimated from a sample.";
+export const sampleNote =
+  "Above 64 hits or 1,024 other requests a second on a node, top lists may be estimated from a sample.";
 const recent = "estimates for about the last minute";
 
 /** @type {Record<string, string | undefined>} The field of a measure that takes a column's values. */
