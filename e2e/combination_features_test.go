@@ -22,7 +22,7 @@ var comboFeatures = []struct {
 	{"server", onServer, 100, func(d dice, s *comboSite) {
 		reader := oneOf(d, pathNormalisers...)
 		s.recordFeature(reader.name)
-		s.normalisePath, s.origin = reader.read, s.startServer(d, s.serveResource)
+		s.normalisePath, s.origin = reader.read, s.startServer(d, s.serveMainOrigin)
 		s.host["origin"] = s.addOrigin("web", s.origin)
 	}},
 	{"bucket", onBucket, 100, func(d dice, s *comboSite) {

@@ -19,6 +19,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"edgecdn/origin/s3test"
 )
 
 // These two pages may be served in place of a missing resource.
@@ -94,6 +96,14 @@ func (s *comboSite) resourceAt(path string) *comboResource {
 		}
 	}
 	return nil
+}
+
+// serveMainOrigin is serveResource, except that a bucket refuses what Amazon S3 refuses.
+func (s *comboSite) serveMainOrigin(w http.ResponseWriter, r *http.Request, got *comboRequest) {
+	account := s3test.Account{Key: "EXAMPLE", Secret: comboSecret, Region: "eu-west-1"}
+	if s.backend != onBucket || !account.Refuses(w, r) {
+		s.serveResource(w, r, got)
+	}
 }
 
 // serveResource is the handler of the site's application or bucket.
