@@ -46,7 +46,10 @@ func TestRulesDoNotExtendTheSharingOfLogins(t *testing.T) {
 		{"default", "cc: must-revalidate|expires: @60", ""},
 		{"default", "cc: public|last-modified: @-100", "authorization"},
 		{"default", "cc: public, max-age=0", ""},
-		{"default", "cc: public, max-age=0, stale-while-revalidate=60", ""},
+		{"default", "cc: public, max-age=0, stale-while-revalidate=60", "authorization"},
+		{"default", "cc: public, stale-if-error=60", "authorization"},
+		{"default", "cc: s-maxage=0, stale-if-error=60", "authorization"},
+		{"default", "cc: must-revalidate, max-age=0, stale-if-error=60", ""},
 		{"default", "cc: public, max-age=60, no-store, must-understand", ""},
 		{"hour", "cc: must-revalidate", "authorization"},
 		{"hour", "cc: must-revalidate, max-age=60", ""},
@@ -116,7 +119,7 @@ func TestNoRuleGivesAGuestMoreThanTheOriginAllows(t *testing.T) {
 				}
 				shared := p.Response(rt)
 				for _, age := range []float64{0, 45, 61, 100} {
-					if servesUnasked(shared, age) && (forbidden || !servesUnasked(own, age)) {
+					if servesUnasked(shared, age) && (forbidden || !own.HasStatedTTL() || !servesUnasked(own, age)) {
 						t.Errorf("route %q: a guest gets %q at age %v, want a fetch", name, response, age)
 					}
 				}
