@@ -129,3 +129,22 @@ func TestFailureThatOnlyGuestsGetPausesTheirFetches(t *testing.T) {
 		}
 	}
 }
+
+// The leader stands for another node's guest fetch, which this node runs like any request.
+func TestFollowerIsSparedTheFailureOfAGuestFetch(t *testing.T) {
+	withFixture(t, func(t *testing.T, b *fixture) {
+		b.splitByCookie(pageWith("page"), func(*http.Request) (*http.Response, error) {
+			time.Sleep(time.Second)
+			return nil, errors.New("reset")
+		})
+		guest := b.request("GET", "/a")
+		guest.FollowsSuccess = true
+		var leader sync.WaitGroup
+		leader.Go(func() { b.do(t.Context(), guest) })
+		synctest.Wait()
+		if w := b.visit("/a", analyticsCookie); w.body.String() != "page" {
+			t.Errorf("the follower got %d %q, want the page", w.status, &w.body)
+		}
+		leader.Wait()
+	})
+}

@@ -186,6 +186,9 @@ func (p *Peers) recordOutcome(m *member, q *cache.PeerRequest, start time.Time, 
 	if err == nil && wasThrottled(resp) {
 		return cache.RetryNever
 	}
+	if sent && q.FollowsSuccess { // the origin may fail only guests, and would do so for every node
+		return cache.RetryNever
+	}
 	outage := own.inOutage()
 	suspect := failed && !outage && !owner.succeededSince(start)
 	if suspect {
