@@ -16,6 +16,12 @@ import (
 
 func newSitesServer(t *testing.T) *Server {
 	t.Helper()
+	s, _, _ := newTestServer(t, &fakeNode{sites: newSites(t)})
+	return s
+}
+
+func newSites(t *testing.T) *publish.Sites {
+	t.Helper()
 	sites, err := publish.Open(publish.Node{Name: "a", Dir: t.TempDir(), Host: func(string) string { return "" }}, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
@@ -24,8 +30,7 @@ func newSitesServer(t *testing.T) *Server {
 	var running sync.WaitGroup
 	running.Go(func() { sites.Run(t.Context()) })
 	t.Cleanup(running.Wait)
-	s, _, _ := newTestServer(t, &fakeNode{sites: sites})
-	return s
+	return sites
 }
 
 func tarOf(name, content string) string {
