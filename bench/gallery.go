@@ -9,7 +9,6 @@ import (
 	"image/jpeg"
 	"os/exec"
 	"path/filepath"
-	"strings"
 
 	"edgecdn/internal/picture"
 )
@@ -20,6 +19,8 @@ const (
 		"edge has `cache.images` with WebP and widths; **nginx converts nothing**. " +
 		"In the second row `edge preload` has run, and nginx's cache is filled. nginx uses HTTP/2, and edge HTTP/3."
 	galleryPhotos = 24
+	// galleryImages lists only the width that the page shows, because a preload makes every listed width.
+	galleryImages = ", cache: {images: {formats: [webp], widths: [640]}}"
 	// galleryStore lets edge keep files over 1 MiB.
 	galleryStore = `store: {disk: [{path: "{dir}/cache", bytes: 1GiB}]}` + "\n"
 )
@@ -46,7 +47,7 @@ func measureGallery(ctx context.Context, s *suite, t *benchmarkTopic) (*result, 
 	r := s.newResult(t)
 	r.Text = fmt.Sprintf(galleryText, float64(size)/1e6, galleryPhotos)
 	r.Columns = (&benchmarkTopic{servers: galleryServers}).columns()
-	page := site{assets: assets, nodeConfig: galleryStore, isPreloaded: true}
+	page := site{assets: assets, hostConfig: galleryImages, nodeConfig: galleryStore, isPreloaded: true}
 	return r, s.addImageRows(ctx, r, page, []imageRow{
 		{"first visit, empty cache", galleryServers, true},
 		{"first visit, after a preload", galleryServers, false},
@@ -58,10 +59,6 @@ func (s *suite) preload(ctx context.Context, w *site) error {
 	serve := s.processes[len(s.processes)-1].cmd.Args
 	args := []string{"preload", "--data", filepath.Join(filepath.Dir(serve[len(serve)-1]), "data")}
 	for _, path := range w.assets {
-		path, _, _ = strings.Cut(path, "?")
-		if strings.HasSuffix(path, ".jpg") {
-			path += "?w=1" // every listed width, but not the full size
-		}
 		args = append(args, "https://"+siteName+path)
 	}
 	args = append(args, "https://"+siteName+samplePagePath)
@@ -69,6 +66,9 @@ func (s *suite) preload(ctx context.Context, w *site) error {
 		out, err := exec.CommandContext(ctx, s.edgePath, args...).CombinedOutput()
 		if err != nil {
 			return fmt.Errorf("edge preload: %w: %s", err, out)
+		}
+		if bytes.Contains(out, []byte("image copies are missing")) { // which does not change the exit code
+			return fmt.Errorf("edge preload: %s", out)
 		}
 		return nil
 	})

@@ -4,6 +4,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -105,7 +106,7 @@ func (s *suite) loadShop(ctx context.Context, chromium *browser, w *site) (loade
 	case viaNginx:
 		w.protocol = 2
 	case viaEdge:
-		w.hostConfig = shopImages
+		w.hostConfig = cmp.Or(w.hostConfig, shopImages)
 	}
 	if err := s.startSite(ctx, w); err != nil {
 		return 0, err
