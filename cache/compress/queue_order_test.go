@@ -83,7 +83,7 @@ func TestRepeatedJobsGoFirst(t *testing.T) {
 		q.crawl()
 		q.request("a9", 2)
 		if dropped := q.request("a-popular", 60); dropped != 2 {
-			t.Errorf("%d jobs were dropped, want the first request's and the one that a repeated request replaces", dropped)
+			t.Errorf("%d jobs were dropped, want the first request's and the one that is replaced", dropped)
 		}
 		time.Sleep(RetrySeconds * time.Second)
 		q.request("a20", 1)
@@ -109,6 +109,25 @@ func TestPreloadsTakeTheirHostsTurns(t *testing.T) {
 		synctest.Wait()
 		q.request("b0", 1)
 		q.wantOrder(t, "a5 b0 a-preloaded a0")
+	})
+}
+
+func TestCancelledPreloadLeavesAJobThatOthersWant(t *testing.T) {
+	withHeldQueue(t, func(t *testing.T, q *heldQueue) {
+		cancelled, cancel := context.WithCancel(t.Context())
+		preload := func(ctx context.Context, key string) {
+			job, hash := q.job(key)
+			go q.Run(ctx, job, hash)
+			synctest.Wait()
+		}
+		for _, key := range []string{"a-unwanted", "a-unwanted", "a-preloaded", "a-requested"} {
+			preload(cancelled, key)
+		}
+		preload(t.Context(), "a-preloaded")
+		q.request("a-requested", 1)
+		cancel()
+		synctest.Wait()
+		q.wantOrder(t, "a-preloaded a-requested")
 	})
 }
 
