@@ -3,10 +3,17 @@ package preload
 // images.go starts the preload that converts the images of a publish.
 
 import (
+	"errors"
+	"fmt"
 	"net/url"
 
 	"edgecdn/request/route"
 )
+
+// publishJobsMax leaves slots for the preloads that people ask for, because converting a site's images can take hours.
+const publishJobsMax = runningJobsMax / 2
+
+var errBusyForPublish = fmt.Errorf("%d or more preloads are running", publishJobsMax)
 
 // namesImage reports whether a canonical path is that of an image, on a route that converts images.
 func namesImage(rt *route.Route, path string) bool {
@@ -31,5 +38,9 @@ func (p *Preloader) StartImages(host string, paths []string, actor string) (*Job
 	if len(q.URLs) == 0 {
 		return nil, nil
 	}
-	return p.Start(q, actor, func(string) bool { return true })
+	job, err := p.startWithin(publishJobsMax, q, actor, func(string) bool { return true })
+	if errors.Is(err, ErrBusy) {
+		return nil, errBusyForPublish
+	}
+	return job, err
 }

@@ -12,7 +12,8 @@ import (
 func (b *fixture) convertImagesBelow(path string) {
 	images := route.Policy{Cache: route.Cache{Images: &route.Images{Widths: []int{320}}}}
 	table, err := route.NewTable([]route.Host{{
-		Names: []string{"a.test"}, Policy: route.Policy{Origin: "o"}, Routes: []route.Path{{Path: path, Policy: images}},
+		Names: []string{"a.test"}, Policy: route.Policy{Origin: "o"},
+		Routes: []route.Path{{Path: path, Policy: images}},
 	}})
 	if err != nil {
 		b.t.Fatal(err)
@@ -28,8 +29,9 @@ func TestEveryNodeConvertsAnImage(t *testing.T) {
 		b.resultFor = func(string) cache.Preloaded {
 			return cache.Preloaded{ImageCopies: cache.ImageCopies{Stored: 2, Missing: 1}}
 		}
-		r := b.runJob(Request{URLs: []string{"https://a.test/photos/a.jpg", "https://a.test/photos/b.png", "https://a.test/c.jpg"}})
-		if got := r.Sites[0]; got.Stored != 2 || got.Failed != 1 || got.ImageCopies != (cache.ImageCopies{Stored: 4, Missing: 2}) {
+		urls := []string{"https://a.test/photos/a.jpg", "https://a.test/photos/b.png", "https://a.test/c.jpg"}
+		got := b.runJob(Request{URLs: urls}).Sites[0]
+		if got.Stored != 2 || got.Failed != 1 || got.ImageCopies != (cache.ImageCopies{Stored: 4, Missing: 2}) {
 			t.Errorf("got %+v, want the two images and their copies on a node that does not own them", got)
 		}
 	})
@@ -66,6 +68,27 @@ func TestPublishPreloadsOnlyConvertedImages(t *testing.T) {
 		<-job.Done()
 		if want := "/photos/50%25%20%231%3F.jpg"; len(b.loadedTargets) != 1 || b.loadedTargets[0] != want {
 			t.Errorf("loaded %q, want %s", b.loadedTargets, want)
+		}
+	})
+}
+
+func TestPublishesLeaveSlotsForOtherPreloads(t *testing.T) {
+	withFixture(t, func(b *fixture) {
+		b.convertImagesBelow("/photos/*")
+		converted := make(chan struct{})
+		defer close(converted)
+		b.resultFor = func(string) cache.Preloaded {
+			<-converted
+			return cache.Preloaded{}
+		}
+		for i := range runningJobsMax {
+			_, err := b.StartImages("a.test", []string{"photos/a.jpg"}, "ci")
+			if isRefused := err == errBusyForPublish; isRefused != (i >= publishJobsMax) {
+				t.Errorf("publish %d: got %v", i, err)
+			}
+		}
+		if _, err := b.start(Request{URLs: []string{"https://a.test/"}}); err != nil {
+			t.Errorf("an operator's preload: got %v, want it to start", err)
 		}
 	})
 }

@@ -117,6 +117,11 @@ func (p *Preloader) Run(ctx context.Context) error {
 // Start starts a job. allowed reports whether the actor may preload a host. Errors other than ErrBusy
 // and ErrForbidden describe an invalid request, unless the node is stopping.
 func (p *Preloader) Start(q Request, actor string, allowed func(host string) bool) (*Job, error) {
+	return p.startWithin(runningJobsMax, q, actor, allowed)
+}
+
+// startWithin is Start, but returns ErrBusy if jobsMax jobs are running.
+func (p *Preloader) startWithin(jobsMax int64, q Request, actor string, allowed func(host string) bool) (*Job, error) {
 	j := &Job{preloader: p, request: q, hostAllowed: allowed, done: make(chan struct{})}
 	j.receipt = Receipt{ID: rand.Text(), Actor: actor, State: Reading, Started: time.Now().UTC(), Failures: []Failure{}}
 	if err := j.validate(); err != nil {
@@ -127,7 +132,7 @@ func (p *Preloader) Start(q Request, actor string, allowed func(host string) boo
 	if p.stopped {
 		return nil, errStopping
 	}
-	if p.stats.Running.Load() >= runningJobsMax {
+	if p.stats.Running.Load() >= jobsMax {
 		return nil, p.countLimitError(ErrBusy)
 	}
 	if len(p.jobs) == receiptsMax {
