@@ -26,6 +26,18 @@ func TestMembersImageIsConvertedOnlyIfItIsShared(t *testing.T) {
 	}
 }
 
+// Visitors with cookies get their own responses until a guest fetch has stored the image.
+func TestGuestFetchMakesTheCopyForVisitorsWithCookies(t *testing.T) {
+	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
+		b := newImageFixture(t, hostWithImages(usualImages), disk)
+		b.want("v1", "/a.jpg?w=320", acceptsWebP, message.Field{"cookie", "_ga=1"})
+		b.wantCounts(1, 0)
+		b.want("v1", "/a.jpg?w=320", acceptsWebP, message.Field{"cookie", "_ga=2"})
+		b.want("img-webp-320-q80 of v1", "/a.jpg?w=320", acceptsWebP, message.Field{"cookie", "_ga=3"})
+		b.wantCounts(3, 1)
+	})
+}
+
 // An app may send its token with every request, also for public images.
 func TestImageWithAWidthIsCachedDespiteALogin(t *testing.T) {
 	const public, converted = "public, max-age=600", "img-webp-320-q80 of v1"
