@@ -17,7 +17,8 @@ import (
 func TestOriginsCropKeepsItsWidth(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newImageFixture(t, hostWithImages(usualImages), false)
-		for _, query := range []string{"w=300&h=300", "width=300&%68eight=2", "fit=crop&w=300", "w=300&s=5ac7", "w=300&dpr=2"} {
+		queries := []string{"w=300&h=300", "width=300&%68eight=2", "fit=crop&w=300", "w=300&s=5ac7", "w=300&dpr=2"}
+		for _, query := range queries {
 			b.want("v1", "/a.jpg?"+query, acceptsWebP)
 			if got := b.origin.lastRequest.RequestURI; !strings.Contains(got, "=300") {
 				t.Errorf("%s: the origin was asked for %v, want the width too", query, got)
@@ -36,7 +37,8 @@ func TestHeightIsASecondBound(t *testing.T) {
 		settings := *usualImages
 		settings.Height = true
 		b := newImageFixture(t, hostWithImages(&settings), false)
-		for query, size := range map[string]string{"h=300": "0x320", "width=600&height=9999": "640x1920", "w=1&h=x": "320"} {
+		sizes := map[string]string{"h=300": "0x320", "width=600&height=9999": "640x1920", "w=1&h=x": "320"}
+		for query, size := range sizes {
 			b.want("v1", "/a.jpg?"+query, acceptsWebP)
 			b.want("img-webp-"+size+"-q80 of v1", "/a.jpg?"+query, acceptsWebP)
 		}

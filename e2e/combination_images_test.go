@@ -12,7 +12,7 @@ import (
 	"edgecdn/internal/picture"
 )
 
-const comboImageSettings = `cache: {images: {formats: [webp], widths: [32], height: true}}`
+const comboImageSettings = `cache: {images: {formats: [webp], widths: [32], height: true, width_max: 48}}`
 
 var jpegHeader = []string{"Content-Type", "image/jpeg"}
 
@@ -50,7 +50,7 @@ func probeImages(d dice, s *comboSite) {
 				got = scenario.send(form)
 				return got.isConverted()
 			})
-			if want := []int{64, 32, 32}[i]; isConverted && got.imageWidth() != want {
+			if want := []int{48, 32, 32}[i]; isConverted && got.imageWidth() != want {
 				s.round.t.Errorf("%s: a copy is %d wide, want %d", scenario.url, got.imageWidth(), want)
 			}
 		}

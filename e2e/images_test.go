@@ -85,12 +85,14 @@ func TestImagesAreConverted(t *testing.T) {
 	t.Parallel()
 	original := photo(1)
 	files := []string{"a.jpg", original, "dir/a.jpg", original, "locked/a.jpg", original, "signed/a.jpg", original}
+	files = append(files, "keyed/a.jpg", original)
 	for _, f := range imagestest.UnfitFiles() {
 		files = append(files, f.Name, string(f.File))
 	}
 	n, _ := startImageNode(t, siteDir(t, files...), `    routes:
       - {path: /dir/*, origin: files}
       - {path: /site/*, origin: published}
+      - {path: /keyed/*, cache: {key: {headers: [Accept]}}}
       - {path: /locked/*, access: {users: {`+userEntry("ann", "secret")+`}}}
       - {path: /signed/*, access: {signed: {secrets: [a-secret-for-this-test]}}}
 `)
@@ -110,6 +112,9 @@ func TestImagesAreConverted(t *testing.T) {
 	})
 	wantAll(t, n.runScript(t, 0, "edge explain '"+c.baseURL+"/a.jpg?w=320'"), `image +WebP, 320 wide: \S+B of \S+KiB`)
 	c.awaitWebP(t, "/dir/a.jpg?w=320")
+	// Both commands must send a browser's Accept, or they would use different keys.
+	both := fmt.Sprintf("edge preload '%s/keyed/a.jpg?w=320' && edge explain '%[1]s/keyed/a.jpg?w=320'", c.baseURL)
+	wantAll(t, n.runScript(t, 0, both), `image +WebP, 320 wide: \S+B of \S+KiB`)
 
 	c.awaitWebP(t, "/locked/a.jpg?w=320", "Authorization", basicCredentials("ann", "secret"))
 	link := "/signed/a.jpg?w=320&expires=" + futureExpiry
@@ -125,7 +130,8 @@ func TestImagesAreConverted(t *testing.T) {
 	if c.getImageOf(t, "www.example.com", "/site/a.jpg?w=320").body != small {
 		t.Error("the first visitor of a published image has not got its copy")
 	}
-	wantAll(t, n.publish(t, 0, siteDir(t, "site/a.jpg", original, "site/b.jpg", photo(2))), `IMAGE COPIES\n.* 1 of 1 .* 5 of 5\n`)
+	printed := n.publish(t, 0, siteDir(t, "site/a.jpg", original, "site/b.jpg", photo(2)))
+	wantAll(t, printed, `IMAGE COPIES\n.* 1 of 1 .* 5 of 5\n`)
 	if c.getImageOf(t, "www.example.com", "/site/a.jpg?w=320").body != small {
 		t.Error("the copy of a published image has not outlasted a publish")
 	}

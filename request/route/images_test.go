@@ -45,7 +45,8 @@ func TestOnlySwitchingWidthsChangesKeys(t *testing.T) {
 			want, _ := configured.Match("a.test", path)
 			for _, name := range []string{"w", "h"} {
 				if got.IsImageBound(name) != want.IsImageBound(name) {
-					t.Errorf("case %d: the saved rules for %s take %s: %t, want the opposite", i, path, name, got.IsImageBound(name))
+					t.Errorf("case %d: the saved rules for %s take %s: %t, want the opposite",
+						i, path, name, got.IsImageBound(name))
 				}
 			}
 		}

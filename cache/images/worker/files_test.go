@@ -111,7 +111,8 @@ const linearCurve = "curv\x00\x00\x00\x00\x00\x00\x00\x01\x01\x00"
 func greyProfile(curve string) []byte {
 	head := make([]byte, profileHeaderBytes)
 	copy(head[12:], "mntrGRAYXYZ ")
-	return slices.Concat(head, appendNumbers(nil, 1), []byte("kTRC"), appendNumbers(nil, 144, len(curve)), []byte(curve))
+	table := slices.Concat(appendNumbers(nil, 1), []byte("kTRC"), appendNumbers(nil, 144, len(curve)))
+	return slices.Concat(head, table, []byte(curve))
 }
 
 func TestGreyProfileKeepsItsTones(t *testing.T) {
@@ -129,7 +130,8 @@ func TestGreyProfileKeepsItsTones(t *testing.T) {
 		}
 	}
 	for name, file := range map[string][]byte{
-		"lightness":     imagestest.WithProfile(picture.JPEG(scan), bytes.Replace(grey, []byte("XYZ "), []byte("Lab "), 1)),
+		"lightness": imagestest.WithProfile(picture.JPEG(scan),
+			bytes.Replace(grey, []byte("XYZ "), []byte("Lab "), 1)),
 		"no curve":      imagestest.WithProfile(picture.JPEG(scan), grey[:len(grey)-1]),
 		"colour pixels": imagestest.WithProfile(picture.JPEG(smallPhoto()), grey),
 	} {
@@ -263,7 +265,8 @@ func TestCopiesKeepOnlyTheCredits(t *testing.T) {
 			exifField{tagArtist, typeText, artist}, exifField{tagCopyright, typeText, copyright}))
 	}
 	edited := credits{
-		creators: []string{"Ann", "Zoë"}, rights: "© Ann & <Zoë>", credit: "Agency", licence: "https://example.com/licence",
+		creators: []string{"Ann", "Zoë"}, rights: "© Ann & <Zoë>", credit: "Agency",
+		licence: "https://example.com/licence",
 	}
 	const iptc = "\x1c\x02\x5a\x00\x06secret" + "\x1c\x02\x50\x00\x03Zo\xeb" + "\x1c\x02\x74\x00\x04Mine"
 	for name, c := range map[string]struct {
@@ -272,10 +275,13 @@ func TestCopiesKeepOnlyTheCredits(t *testing.T) {
 	}{
 		"EXIF":          {camera("Ann", "Example Studio"), credits{artist: "Ann", copyright: "Example Studio"}},
 		"unused fields": {camera("        ", ""), credits{}},
-		"a long text":   {camera("", strings.Repeat("c", 5000)), credits{copyright: strings.Repeat("c", creditBytesMax)}},
-		"XMP":           {imagestest.WithSegment(photo, markerAPP1, []byte(xmpLabel+editorsXMP)), edited},
-		"XMP in a PNG":  {imagestest.WithChunk(drawing, "iTXt", []byte(xmpKeyword+"\x00\x00\x00\x00\x00"+editorsXMP)), edited},
-		"a PNG's text":  {imagestest.WithChunk(drawing, "tEXt", []byte("Copyright\x00\xa9 Ann")), credits{rights: "© Ann"}},
+		"a long text": {camera("", strings.Repeat("c", 5000)),
+			credits{copyright: strings.Repeat("c", creditBytesMax)}},
+		"XMP": {imagestest.WithSegment(photo, markerAPP1, []byte(xmpLabel+editorsXMP)), edited},
+		"XMP in a PNG": {imagestest.WithChunk(drawing, "iTXt",
+			[]byte(xmpKeyword+"\x00\x00\x00\x00\x00"+editorsXMP)), edited},
+		"a PNG's text": {imagestest.WithChunk(drawing, "tEXt", []byte("Copyright\x00\xa9 Ann")),
+			credits{rights: "© Ann"}},
 		"IPTC": {
 			imagestest.WithSegment(photo, markerAPP13, photoshopResources(iptc)),
 			credits{creators: []string{"Zoë"}, rights: "Mine"},
@@ -308,7 +314,8 @@ func TestWebPOriginalsAreOnlyShrunk(t *testing.T) {
 		file := kept.addToWebP(webPFile(c.pixels, c.options), m.Rect.Size(), c.pixels.Opaque())
 		converted := mustConvert(t, file, false, 160)
 		checkLooksLike(t, decoded(t, converted), c.pixels)
-		if h := headerOf(t, converted); h.format != formatWebP || h.size.X != 160 || !reflect.DeepEqual(h.metadata, kept) {
+		h := headerOf(t, converted)
+		if h.format != formatWebP || h.size.X != 160 || !reflect.DeepEqual(h.metadata, kept) {
 			t.Errorf("%s: got %+v, want a WebP file that is 160 wide, with the metadata", name, h)
 		}
 		wantVerdict(t, name, file, 320, images.NoGain)
