@@ -11,7 +11,7 @@ import (
 )
 
 // publishJobsMax leaves slots for the preloads that people ask for, because converting a site's images can take hours.
-const publishJobsMax = runningJobsMax / 2
+const publishJobsMax = jobsPerActorMax / 2
 
 var errBusyForPublish = fmt.Errorf("%d or more preloads are running", publishJobsMax)
 

@@ -1,6 +1,7 @@
 package preload
 
 import (
+	"fmt"
 	"testing"
 
 	"edgecdn/cache"
@@ -85,6 +86,12 @@ func TestPublishesLeaveSlotsForOtherPreloads(t *testing.T) {
 			_, err := b.StartImages("a.test", []string{"photos/a.jpg"}, "ci")
 			if isRefused := err == errBusyForPublish; isRefused != (i >= publishJobsMax) {
 				t.Errorf("publish %d: got %v", i, err)
+			}
+		}
+		for i := range runningJobsMax {
+			_, err := b.StartImages("a.test", []string{"photos/a.jpg"}, fmt.Sprint("site", i))
+			if isRefused := err == errBusyForPublish; isRefused != (i >= jobsForOthers) {
+				t.Errorf("publish of another token %d: got %v", i, err)
 			}
 		}
 		if _, err := b.start(Request{URLs: []string{"https://a.test/"}}); err != nil {

@@ -24,12 +24,14 @@ import (
 )
 
 const (
-	runningJobsMax = 8
-	receiptsMax    = 64
+	jobsPerActorMax = 8
+	jobsForOthers   = 4 // can run beside those of an actor that has reached its limit
+	runningJobsMax  = jobsPerActorMax + jobsForOthers
+	receiptsMax     = 64
 )
 
 // ErrBusy means that too many jobs are running.
-var ErrBusy = fmt.Errorf("%d preloads are running: wait for one to end, or cancel one", runningJobsMax)
+var ErrBusy = errors.New("wait for one to end, or cancel one")
 
 var errStopping = errors.New("the node is stopping; run the preload again")
 
@@ -117,10 +119,10 @@ func (p *Preloader) Run(ctx context.Context) error {
 // Start starts a job. allowed reports whether the actor may preload a host. Errors other than ErrBusy
 // and ErrForbidden describe an invalid request, unless the node is stopping.
 func (p *Preloader) Start(q Request, actor string, allowed func(host string) bool) (*Job, error) {
-	return p.startWithin(runningJobsMax, q, actor, allowed)
+	return p.startWithin(jobsPerActorMax, q, actor, allowed)
 }
 
-// startWithin is Start, but returns ErrBusy if jobsMax jobs are running.
+// startWithin is Start, for an actor that may have jobsMax running jobs.
 func (p *Preloader) startWithin(jobsMax int64, q Request, actor string, allowed func(host string) bool) (*Job, error) {
 	j := &Job{preloader: p, request: q, hostAllowed: allowed, done: make(chan struct{})}
 	j.receipt = Receipt{ID: rand.Text(), Actor: actor, State: Reading, Started: time.Now().UTC(), Failures: []Failure{}}
@@ -132,8 +134,8 @@ func (p *Preloader) startWithin(jobsMax int64, q Request, actor string, allowed 
 	if p.stopped {
 		return nil, errStopping
 	}
-	if p.stats.Running.Load() >= jobsMax {
-		return nil, p.countLimitError(ErrBusy)
+	if err := p.checkRoomFor(actor, jobsMax); err != nil {
+		return nil, p.countLimitError(err)
 	}
 	if len(p.jobs) == receiptsMax {
 		oldest := slices.IndexFunc(p.jobs, func(j *Job) bool { return j.Receipt().Ended() })
@@ -144,6 +146,23 @@ func (p *Preloader) startWithin(jobsMax int64, q Request, actor string, allowed 
 	p.stats.Running.Add(1)
 	p.wg.Go(func() { j.run(ctx) })
 	return j, nil
+}
+
+// checkRoomFor returns an ErrBusy unless the actor may start another job. The caller must hold p.mu.
+func (p *Preloader) checkRoomFor(actor string, jobsMax int64) error {
+	var own int64
+	for _, j := range p.jobs {
+		if r := j.Receipt(); r.Actor == actor && !r.Ended() {
+			own++
+		}
+	}
+	if own >= jobsMax {
+		return fmt.Errorf("%d preloads are running for this token: %w", own, ErrBusy)
+	}
+	if all := p.stats.Running.Load(); all >= jobsMax+jobsForOthers {
+		return fmt.Errorf("%d preloads are running on this node: %w", all, ErrBusy)
+	}
+	return nil
 }
 
 // Jobs returns the running and the recent jobs, newest first.

@@ -225,9 +225,29 @@ func TestLimits(t *testing.T) {
 		if jobs := b.Jobs(); len(jobs) != receiptsMax || jobs[receiptsMax-1] != oldest || jobs[0].Receipt().Error != "canceled" {
 			b.t.Errorf("%d jobs, the newest %+v", len(jobs), jobs[0].Receipt())
 		}
-		for running := 1; running <= runningJobsMax; running++ {
-			if _, err := b.start(slow); errors.Is(err, ErrBusy) != (running == runningJobsMax) {
+		for running := 1; running <= jobsPerActorMax; running++ {
+			if _, err := b.start(slow); errors.Is(err, ErrBusy) != (running == jobsPerActorMax) {
 				b.t.Errorf("with %d running: %v", running, err)
+			}
+		}
+	})
+}
+
+func TestOneActorLeavesJobsForOthers(t *testing.T) {
+	withFixture(t, func(b *fixture) {
+		slow := Request{URLs: numberedURLs(2), Rate: rateMin, Sites: []string{"fra"}}
+		for i, want := range []int{8, 4, 0} {
+			started := 0
+			for range runningJobsMax {
+				_, err := b.Start(slow, fmt.Sprint("token", i), func(string) bool { return true })
+				if err == nil {
+					started++
+				} else if !errors.Is(err, ErrBusy) {
+					b.t.Fatal(err)
+				}
+			}
+			if started != want {
+				b.t.Errorf("token %d started %d jobs, want %d", i, started, want)
 			}
 		}
 	})
