@@ -5,11 +5,13 @@ package peer
 // entries: kind (1 byte), length (uvarint), name.
 
 import (
+	"cmp"
 	"encoding/binary"
 	"sync"
 
 	"edgecdn/cache"
 	"edgecdn/cluster"
+	"edgecdn/internal/share"
 )
 
 const (
@@ -23,7 +25,27 @@ const (
 type outbox struct {
 	wake          chan struct{}
 	mu            sync.Mutex
-	messageByNode map[string][]byte
+	messageByNode map[string]*queuedMessage
+}
+
+// queuedMessage is the next message for one node. Its bytes are divided among origins.
+type queuedMessage struct {
+	entries []byte
+	shares  share.Ledger[string]
+}
+
+// add appends v, and reports whether the origin's share had room for it.
+func (m *queuedMessage) add(origin string, v cache.Invalidation) bool {
+	h := share.Holder[string]{Group: origin}
+	header := binary.AppendUvarint([]byte{byte(v.Kind)}, uint64(len(v.Name)))
+	size := len(header) + len(v.Name)
+	if m.shares.Check(h, size, queuedBytesMax) != share.Allowed {
+		return false
+	}
+	m.shares.Take(h, size)
+	m.entries = append(m.entries, header...)
+	m.entries = append(m.entries, v.Name...)
+	return true
 }
 
 func (p *Peers) setRecipients(self *cluster.Member, all []cluster.Member) {
@@ -33,25 +55,24 @@ func (p *Peers) setRecipients(self *cluster.Member, all []cluster.Member) {
 	}
 	p.outbox.mu.Lock()
 	defer p.outbox.mu.Unlock()
-	queued := map[string][]byte{}
+	queued := map[string]*queuedMessage{}
 	for i := range all {
 		if m := &all[i]; self.SharesCache && m.SharesCache && !m.Self && !m.DeclaredGone && m.Site != "" && sites[m.Site] {
-			queued[m.Name] = p.outbox.messageByNode[m.Name]
+			queued[m.Name] = cmp.Or(p.outbox.messageByNode[m.Name], new(queuedMessage))
 		}
 	}
 	p.outbox.messageByNode = queued
 }
 
 // Invalidate implements cache.Peers.
-func (p *Peers) Invalidate(v cache.Invalidation) {
+func (p *Peers) Invalidate(origin string, v cache.Invalidation) {
 	p.outbox.mu.Lock()
 	defer p.outbox.mu.Unlock()
-	for node, msg := range p.outbox.messageByNode {
-		if len(msg)+1+binary.MaxVarintLen32+len(v.Name) > queuedBytesMax {
+	for _, msg := range p.outbox.messageByNode {
+		if !msg.add(origin, v) {
 			p.stats.InvalidationsDropped.Add(1)
 			continue
 		}
-		p.outbox.messageByNode[node] = append(binary.AppendUvarint(append(msg, byte(v.Kind)), uint64(len(v.Name))), v.Name...)
 		select {
 		case p.outbox.wake <- struct{}{}:
 		default:
@@ -63,8 +84,8 @@ func (p *Peers) sendInvalidations() {
 	p.outbox.mu.Lock()
 	defer p.outbox.mu.Unlock()
 	for node, msg := range p.outbox.messageByNode {
-		if len(msg) > 0 && p.hooks.Cluster.Send(node, kindInvalidations, msg) == nil {
-			p.outbox.messageByNode[node] = nil
+		if len(msg.entries) > 0 && p.hooks.Cluster.Send(node, kindInvalidations, msg.entries) == nil {
+			*msg = queuedMessage{}
 		}
 	}
 }
