@@ -146,6 +146,35 @@ func TestOriginWithItsWholeShareGetsPurgesAndStoredResponses(t *testing.T) {
 	}
 }
 
+func TestPublishedSiteLeavesHandlersForOtherSites(t *testing.T) {
+	published := route.Policy{Origin: route.Published}
+	hosts := []route.Host{
+		{Names: []string{"a.test", "*.a.test"}, Policy: published},
+		{Names: []string{"b.test"}, Policy: published},
+	}
+	if route.HaveSeveralOrigins(hosts[:1], false) || route.HaveSeveralOrigins(hosts, true) {
+		t.Error("one site, or a configured origin named published, must keep every handler")
+	}
+	table, err := route.NewTable(hosts)
+	if err != nil {
+		t.Fatal(err)
+	}
+	table.SetVersions(func(*route.Route) func(string) string { return func(string) string { return "1" } })
+	f := newShareFixture(t, route.HaveSeveralOrigins(hosts, false))
+	f.hooks.Match = table.Match
+	f.wantHandlers(40, f.newClient)
+	if f.send(http.MethodPost, "www.a.test", "/", f.newClient()) != nil {
+		t.Error("another name of the site got a handler beyond the site's share")
+	}
+	if f.send(http.MethodPost, "b.test", "/", f.newClient()) == nil {
+		t.Error("another published site was refused, want a handler")
+	}
+	blamed := f.stats.HandlerShares.RefusedByOrigin()
+	if !maps.Equal(blamed, map[string]uint64{route.Published: 2}) {
+		t.Errorf("got the refusals %v, want two of the origin published", blamed)
+	}
+}
+
 func TestWebSocketsOfOneOrigin(t *testing.T) {
 	for severalOrigins, want := range map[bool]int{false: 45, true: 40} {
 		f := newShareFixture(t, severalOrigins)

@@ -21,7 +21,7 @@ type uploadSet struct {
 	windowBytes int // the most that one upload buffers
 
 	mu     sync.Mutex
-	ledger share.Ledger[string] // of clients only
+	ledger share.Ledger[group] // of clients only
 }
 
 // admitUpload counts the request's body until releaseUpload, and reports whether it fits in its client's share.
