@@ -64,6 +64,7 @@ func credentialOf(r *http.Request) *credential {
 
 // checkToken passes only requests with a valid token to next.
 func (s *Server) checkToken(next http.Handler) http.Handler {
+	next = s.limitTenants(s.tenantRequests, "requests", next.ServeHTTP)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if c := s.authenticate(w, r); c != nil {
 			defer markInUse(r)()

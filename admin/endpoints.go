@@ -40,6 +40,8 @@ func (s *Server) endpoints() []endpoint {
 		ErrorLog:            slog.NewLogLogger(s.log.Handler(), slog.LevelError),
 		MaxRequestsInFlight: scrapesMax,
 	}).ServeHTTP
+	explain := s.limitTenants(newSlots(explainsPerTenantMax, tenantExplainsMax), "explanations", s.explain)
+	history := s.limitTenants(newSlots(queriesPerTenantMax, tenantQueriesMax), "history queries", s.serveHistory)
 	return append([]endpoint{
 		{method: "GET", path: "/healthz", public: true, handle: s.serveHealth},
 		{method: "GET", path: "/readyz", public: true, handle: s.serveReadiness},
@@ -47,9 +49,9 @@ func (s *Server) endpoints() []endpoint {
 		{method: "GET", path: "/page/{file}", public: true, handle: s.servePage},
 		{method: "GET", path: "/v1/me", scopes: []Scope{ScopeRead, ScopeRequests, ScopeHistory, ScopePurge, ScopePurgeAll, ScopeMeasures}, handle: s.currentToken},
 		{method: "GET", path: "/v1/live", scopes: read, handle: s.watchOverview},
-		{method: "GET", path: "/v1/history", scopes: []Scope{ScopeRead, ScopeHistory}, handle: s.serveHistory},
+		{method: "GET", path: "/v1/history", scopes: []Scope{ScopeRead, ScopeHistory}, handle: history},
 		{method: "GET", path: "/v1/tail", scopes: []Scope{ScopeRequests}, handle: s.tail},
-		{method: "POST", path: "/v1/explain", scopes: []Scope{ScopeRead, ScopeRequests}, handle: s.explain},
+		{method: "POST", path: "/v1/explain", scopes: []Scope{ScopeRead, ScopeRequests}, handle: explain},
 		{method: "POST", path: "/v1/probe", scopes: config, handle: s.probe},
 		{method: "GET", path: "/metrics", scopes: read, handle: metrics},
 		{method: "GET", path: "/v1/openapi.json", scopes: read, handle: s.openapi},

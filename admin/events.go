@@ -33,25 +33,24 @@ func (s *Server) watchPurges(w http.ResponseWriter, r *http.Request) {
 
 // streamLimit bounds and counts the open streams of one kind.
 type streamLimit struct {
-	slots          chan struct{}
+	slots          *slots
 	openStreams    *atomic.Int64
 	refusedStreams *atomic.Uint64
 }
 
 // serve opens an event stream and calls send, or responds with 503 if too many streams are open.
 func (l *streamLimit) serve(w http.ResponseWriter, r *http.Request, send func(*eventStream)) {
-	select {
-	case l.slots <- struct{}{}:
-		defer func() { <-l.slots }()
-	default:
+	c := credentialOf(r)
+	if !l.slots.acquire(c) {
 		l.refusedStreams.Add(1)
 		setRetryAfter(w, heartbeatInterval)
-		writeProblem(w, http.StatusServiceUnavailable, fmt.Sprintf("the limit of %d event streams is reached", eventStreamsMax))
+		writeProblem(w, http.StatusServiceUnavailable, "too many event streams are open")
 		return
 	}
+	defer l.slots.release(c)
 	l.openStreams.Add(1)
 	defer l.openStreams.Add(-1)
-	out := &eventStream{w: w, responseController: http.NewResponseController(w), cred: credentialOf(r)}
+	out := &eventStream{w: w, responseController: http.NewResponseController(w), cred: c}
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("X-Accel-Buffering", "no") // disables buffering in an nginx proxy
 	// The listener's read timeout would cancel the request. Test recorders do not support deadlines.

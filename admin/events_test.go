@@ -152,14 +152,15 @@ func TestMissedEventsAreBounded(t *testing.T) {
 
 func TestWatchersAreBounded(t *testing.T) {
 	s, token, _ := newTestServer(t, &fakeNode{purges: &purgesFake{}})
+	c := findCredential(s.activeConfig.Load().credentials, token)
 	for range eventStreamsMax {
-		s.jobStreamLimit.slots <- struct{}{}
+		s.jobStreamLimit.slots.acquire(c)
 	}
 	a := testRequest{path: "/v1/purges/events", authorization: "Bearer " + token}
 	if w := s.do(a); w.Code != 503 || s.stats.WatchersRefused.Load() != 1 {
 		t.Errorf("one over the bound: %d", w.Code)
 	}
-	<-s.jobStreamLimit.slots
+	s.jobStreamLimit.slots.release(c)
 	a.canceled = true
 	for range 3 {
 		if w := s.do(a); w.Code != 200 {
@@ -167,7 +168,7 @@ func TestWatchersAreBounded(t *testing.T) {
 		}
 	}
 	a.method = "HEAD"
-	if w := s.do(a); w.Code != 200 || w.Body.Len() > 0 || len(s.jobStreamLimit.slots) != eventStreamsMax-1 {
+	if w := s.do(a); w.Code != 200 || w.Body.Len() > 0 || s.jobStreamLimit.slots.total != eventStreamsMax-1 {
 		t.Errorf("HEAD: %d %s", w.Code, w.Body)
 	}
 }

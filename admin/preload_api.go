@@ -16,7 +16,7 @@ import (
 const (
 	preloadsPath         = "/v1/preloads"
 	preloadBytesMax      = 32 << 20
-	preloadBodiesMax     = 8 // request bodies read concurrently
+	preloadBodiesMax     = 8 // a token's request bodies that are read concurrently
 	preloadEventInterval = time.Second
 )
 
@@ -32,7 +32,7 @@ var preloadReadScopes = []Scope{ScopeRead, ScopePreload}
 var ownReceiptScopes = []Scope{ScopeRead, ScopePreload, ScopePublish}
 
 func (s *Server) preloadEndpoints() []endpoint {
-	write, slots := []Scope{ScopePreload}, make(chan struct{}, preloadBodiesMax)
+	write, slots := []Scope{ScopePreload}, slotsFor(preloadBodiesMax)
 	post := func(w http.ResponseWriter, r *http.Request) { s.postPreload(w, r, slots) }
 	return []endpoint{
 		{method: "POST", path: preloadsPath, scopes: write, handle: post},
@@ -44,7 +44,7 @@ func (s *Server) preloadEndpoints() []endpoint {
 }
 
 // postPreload starts a preload. The semaphore slots limits concurrent requests.
-func (s *Server) postPreload(w http.ResponseWriter, r *http.Request, slots chan struct{}) {
+func (s *Server) postPreload(w http.ResponseWriter, r *http.Request, slots *slots) {
 	c := credentialOf(r)
 	job, status, err := s.startPreload(r, c, slots)
 	if err != nil {
@@ -62,20 +62,18 @@ func (s *Server) postPreload(w http.ResponseWriter, r *http.Request, slots chan 
 	writeJSON(w, status, receipt)
 }
 
-func (s *Server) startPreload(r *http.Request, c *credential, slots chan struct{}) (job *preload.Job, status int, err error) {
+func (s *Server) startPreload(r *http.Request, c *credential, slots *slots) (job *preload.Job, status int, err error) {
 	preloader := s.sources.Preloader()
 	if s.sources.DNSOnly {
 		return nil, http.StatusServiceUnavailable, errors.New(dnsOnlyProblem)
 	} else if preloader == nil {
 		return nil, http.StatusServiceUnavailable, errors.New("the node is starting: try again")
 	}
-	select {
-	case slots <- struct{}{}:
-		defer func() { <-slots }()
-	default:
+	if !slots.acquire(c) {
 		preloader.Stats().Limited.Add(1)
 		return nil, http.StatusServiceUnavailable, errors.New("too many concurrent preload requests: try again")
 	}
+	defer slots.release(c)
 	var q preload.Request
 	err = decodePreload(r.Body, &q)
 	if large, ok := errors.AsType[*http.MaxBytesError](err); ok {

@@ -63,9 +63,10 @@ func TestPreloadAPI(t *testing.T) {
 			job = want(ci, "POST", preloadsPath, slow, 202)
 		}
 		want(ci, "POST", preloadsPath, slow, 503, "8 preloads are running")
+		want(other, "POST", preloadsPath, slow, 202)
 		want(ci, "DELETE", job, "", 200, `"stopped"`, "canceled")
 		for range eventStreamsMax {
-			s.jobStreamLimit.slots <- struct{}{}
+			s.jobStreamLimit.slots.acquire(findCredential(s.activeConfig.Load().credentials, ci))
 		}
 		want(ci, "GET", job+"/events", "", 503)
 	})

@@ -26,7 +26,7 @@ const (
 	waitDefault            = 5 * time.Second
 	waitMax                = time.Minute
 	idempotencyKeyBytesMax = 255
-	purgeBodiesMax         = 16 // purge requests read and decoded concurrently
+	purgeBodiesMax         = 16 // a token's purge requests that are read and decoded concurrently
 	logFullRetryAfter      = 5 * time.Second
 	startingRetryAfter     = time.Second
 )
@@ -170,11 +170,10 @@ func (s *Server) readPurge(w http.ResponseWriter, r *http.Request) (*purgeBody, 
 	if !ok {
 		return nil, false
 	}
-	select {
-	case s.purgeSlots <- struct{}{}:
-	default:
+	c := credentialOf(r)
+	if !s.purgeSlots.acquire(c) {
 		setRetryAfter(w, startingRetryAfter)
-		writeProblem(w, http.StatusServiceUnavailable, fmt.Sprintf("the limit of %d concurrent purge requests is reached: try again", purgeBodiesMax))
+		writeProblem(w, http.StatusServiceUnavailable, "too many concurrent purge requests: try again")
 		return nil, false
 	}
 	raw, err := io.ReadAll(r.Body)
@@ -182,12 +181,11 @@ func (s *Server) readPurge(w http.ResponseWriter, r *http.Request) (*purgeBody, 
 	if err == nil {
 		p, err = decodePurge(raw, s.sources.WithoutToken)
 	}
-	<-s.purgeSlots
+	s.purgeSlots.release(c)
 	if err != nil {
 		s.refuseBody(w, r, err)
 		return nil, false
 	}
-	c := credentialOf(r)
 	p.Actor, p.Key = c.name, key
 	return p, s.authorizePurge(w, r, c, p) && s.chargeRateLimit(w, c, len(p.Targets)/targetsPerCostUnit)
 }

@@ -341,7 +341,7 @@ func TestPurgeErrors(t *testing.T) {
 		t.Errorf("log %s", logged)
 	}
 	for range purgeBodiesMax {
-		s.purgeSlots <- struct{}{}
+		s.purgeSlots.acquire(findCredential(s.activeConfig.Load().credentials, token))
 	}
 	if w := s.do(postPurge(token, `{"hosts":["a"]}`)); w.Code != 503 || w.Header().Get("Retry-After") == "" {
 		t.Errorf("with all slots taken: %d", w.Code)

@@ -21,7 +21,7 @@ import (
 const (
 	// sitesPrefix is the prefix of the paths whose handlers limit the request body themselves.
 	sitesPrefix = "/v1/sites/"
-	// uploadsMax limits concurrent uploads and publishes. Other changes and exports each have a
+	// uploadsMax limits a token's concurrent uploads and publishes. Other changes and exports each have a
 	// separate limit of the same size.
 	uploadsMax = 8
 	// discardBytesMax limits how much of a failed upload is read and discarded. A client that is still
@@ -45,13 +45,13 @@ type MissingFileList struct {
 }
 
 // siteSlots limits concurrent requests. Previews cannot take the slots of other sites.
-type siteSlots struct{ production, previews chan struct{} }
+type siteSlots struct{ production, previews *slots }
 
 func newSiteSlots() siteSlots {
-	return siteSlots{make(chan struct{}, uploadsMax), make(chan struct{}, uploadsMax)}
+	return siteSlots{slotsFor(uploadsMax), slotsFor(uploadsMax)}
 }
 
-func (s siteSlots) forSite(site *publish.Site) chan struct{} {
+func (s siteSlots) forSite(site *publish.Site) *slots {
 	if site.IsPreview() {
 		return s.previews
 	}
@@ -162,14 +162,13 @@ func (s *Server) withSite(slots siteSlots, action publish.Action, handle siteHan
 			s.forbid(w, []Scope{scope}, detail)
 			return
 		}
-		select {
-		case slots.forSite(site) <- struct{}{}:
-			defer func() { <-slots.forSite(site) }()
-		default:
+		limit := slots.forSite(site)
+		if !limit.acquire(c) {
 			setRetryAfter(w, time.Second)
-			refuse(http.StatusTooManyRequests, fmt.Sprintf("the limit of %d concurrent publish requests is reached: try again", uploadsMax))
+			refuse(http.StatusTooManyRequests, "too many concurrent publish requests: try again")
 			return
 		}
+		defer limit.release(c)
 		allowLongUpload(w, r)
 		var resp any
 		acquired, release, err := site.Acquire(action)

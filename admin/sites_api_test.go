@@ -125,6 +125,12 @@ func TestSitesUploadLimit(t *testing.T) {
 	if w := s.do(put); w.Code != 429 {
 		t.Errorf("one more upload: %d", w.Code)
 	}
+	other := addToken(t, s, Token{Name: "other", Scopes: []string{"publish"}})
+	missing := testRequest{method: "POST", path: "/v1/sites/b.example/missing", authorization: "Bearer " + other}
+	missing.body = fmt.Sprintf(`{"files":[{"path":"a","sha256":"%x","size":0}]}`, sha256.Sum256(nil))
+	if w := s.do(missing); w.Code != 200 {
+		t.Errorf("an upload of another token: %d %s", w.Code, w.Body)
+	}
 	put.method, put.path = "POST", put.path+"/rollback"
 	if w := s.do(put); w.Code != 422 {
 		t.Errorf("rollback: %d", w.Code)

@@ -1,49 +1,36 @@
 package admin
 
-// tenant.go has the limits of a token that may see the requests of only some hosts.
+// tenant.go has the limits of a token with hosts.
 
 import (
-	"crypto/sha256"
 	"fmt"
 	"net/http"
-	"sync"
+	"time"
 )
 
+// Each pair limits one token with hosts, and all such tokens together. The rest of each resource is the operator's.
 const (
-	streamsPerTenantMax = 2
-	// tenantStreamsMax keeps half of the viewers' streams for the operator.
-	tenantStreamsMax = eventStreamsMax / 2
+	streamsPerTenantMax, tenantStreamsMax   = 2, eventStreamsMax / 2
+	requestsPerTenantMax, tenantRequestsMax = connectionsMax / 2, connectionsMax * 3 / 4
+	explainsPerTenantMax, tenantExplainsMax = 2, 4 // package view runs 8
+	queriesPerTenantMax, tenantQueriesMax   = 4, 8 // package history queues 16
 )
 
-// tenantStreams counts the open viewer streams of tokens with hosts. The zero value is ready.
-type tenantStreams struct {
-	mu      sync.Mutex
-	byToken map[[sha256.Size]byte]int
-	total   int
-}
-
-// acquire reports whether the token may open another stream. If so, the caller must call release.
-func (t *tenantStreams) acquire(c *credential) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.total == tenantStreamsMax || t.byToken[c.hash] == streamsPerTenantMax {
-		return false
-	}
-	if t.byToken == nil {
-		t.byToken = map[[sha256.Size]byte]int{}
-	}
-	t.byToken[c.hash]++
-	t.total++
-	return true
-}
-
-func (t *tenantStreams) release(c *credential) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.total--
-	t.byToken[c.hash]--
-	if t.byToken[c.hash] == 0 {
-		delete(t.byToken, c.hash)
+// limitTenants returns a handler that responds with 429 to a token with hosts that gets no slot. what names the
+// requests in the plural.
+func (s *Server) limitTenants(slots *slots, what string, next http.HandlerFunc) http.HandlerFunc {
+	const text = "too many concurrent %s: a token with hosts may have %d, and all such tokens together %d"
+	return func(w http.ResponseWriter, r *http.Request) {
+		if c := credentialOf(r); len(c.hosts) > 0 {
+			if !slots.acquire(c) {
+				s.stats.TokenLimited.Add(1)
+				setRetryAfter(w, time.Second)
+				writeProblem(w, http.StatusTooManyRequests, fmt.Sprintf(text, what, slots.perTokenMax, slots.totalMax))
+				return
+			}
+			defer slots.release(c)
+		}
+		next(w, r)
 	}
 }
 
