@@ -43,8 +43,9 @@ func (e *endpoint) dialH1TLS(ctx context.Context, u *h1ConnRequest) (*tls.Conn, 
 	return nil, errNoALPN
 }
 
-// detectH1 returns nil if the endpoint has HTTP/1.1. Requests that wait together share one result.
-func (e *endpoint) detectH1(m *message) error {
+// detectH1 returns nil if the endpoint has HTTP/1.1. Requests that wait together share one result. It takes m
+// by value, because a pointer would move the caller's message to the heap in every request.
+func (e *endpoint) detectH1(m message) error {
 	cfg := &e.dialer.upstream.cfg
 	limit := cfg.DialTimeout + cfg.HeaderTimeout
 	if cfg.Timeout > 0 {
@@ -55,7 +56,7 @@ func (e *endpoint) detectH1(m *message) error {
 		if !e.probedAt.Before(began) {
 			return e.probeErr
 		}
-		err := e.findH1(ctx, m)
+		err := e.findH1(ctx, &m)
 		if ctx.Err() != nil { // the next request takes over
 			return ctx.Err()
 		}
