@@ -19,8 +19,8 @@ type certificatesFake struct {
 
 func (*certificatesFake) List(context.Context) certs.List {
 	return certs.List{Total: 2, Unavailable: map[string]string{"old": "upgrade it"}, Certificates: []certs.Entry{
-		{Nodes: []string{"a"}, Status: certs.Status{Name: "a.test", Source: certs.SourceACME, LastError: "refused", NextAttempt: time.Now()}},
-		{Nodes: []string{"a"}, Status: certs.Status{Name: "b.test", Source: certs.SourceFile, Serial: "1f", Issuer: "CA", Expires: time.Now()}},
+		{Nodes: []string{"a"}, Name: "a.test", Source: certs.SourceACME, LastError: "refused", NextAttempt: time.Now()},
+		{Nodes: []string{"a"}, Name: "b.test", Source: certs.SourceFile, Serial: "1f", Issuer: "CA", Expires: time.Now()},
 	}}
 }
 

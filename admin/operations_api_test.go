@@ -50,7 +50,7 @@ func TestOperationsAPI(t *testing.T) {
 
 	const another = `{"kind":"block","client":"192.0.2.2","for":"1h"}`
 	for i := range 254 {
-		backend.Measures.Put(measure.Measure{Target: measure.Target{Kind: measure.Block, Agent: fmt.Sprint(i)}, Expires: time.Now().Add(time.Hour)}, false)
+		backend.Measures.Put(measure.Measure{Kind: measure.Block, Agent: fmt.Sprint(i), Expires: time.Now().Add(time.Hour)}, false)
 		if i == 128 {
 			expect(shop, order, `{"kind":"bypass","host":"www.shop.example","for":"1h"}`, 409, "a token with hosts")
 		}

@@ -72,7 +72,7 @@ func TestPurgeOnPublicListener(t *testing.T) {
 	send := func(authorization string) *httptest.ResponseRecorder {
 		r := testRequest{method: "PURGE", path: "/a", host: "www.example.com", authorization: authorization}.build()
 		w := httptest.NewRecorder()
-		s.PurgeOnPublicListener(w, r, MethodPurge{Selection: forms.Selection{Kind: forms.URL, Path: "/a"}, Scheme: "https", Host: "www.example.com"})
+		s.PurgeOnPublicListener(w, r, MethodPurge{Kind: forms.URL, Path: "/a", Scheme: "https", Host: "www.example.com"})
 		contract.recordIfInvalid(r, "", w)
 		return w
 	}

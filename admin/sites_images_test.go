@@ -17,7 +17,7 @@ func newImagesServer(t *testing.T) *Server {
 	t.Helper()
 	table, err := route.NewTable([]route.Host{{
 		Names:  []string{"*"},
-		Policy: route.Policy{Origin: "o", Cache: route.Cache{Images: &route.Images{Widths: []int{320}}}},
+		Origin: "o", Cache: route.Cache{Images: &route.Images{Widths: []int{320}}},
 	}})
 	if err != nil {
 		t.Fatal(err)

@@ -27,7 +27,7 @@ func TestCPUClock(t *testing.T) {
 }
 
 func TestServersAlternateAndWarmUp(t *testing.T) {
-	s := &suite{settings: settings{rounds: 3, warmup: time.Second, duration: 2 * time.Second}}
+	s := &suite{rounds: 3, warmup: time.Second, duration: 2 * time.Second}
 	sleeper, err := startProcess(t.TempDir(), "sleep", "sleep", "600")
 	if err != nil {
 		t.Fatal(err)

@@ -57,9 +57,9 @@ func TestCellCountsFailedAndSlowRequests(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			cell := &failoverCell{
-				failoverCase: failoverCase{event: event},
-				endpoints:    socketlessEndpoints(tt.endpoints),
-				transport:    tt.proxy,
+				event:     event,
+				endpoints: socketlessEndpoints(tt.endpoints),
+				transport: tt.proxy,
 			}
 			err := cell.play(t.Context(), time.Now())
 			if err != nil || cell.counts != tt.want || cell.lag != 0 {

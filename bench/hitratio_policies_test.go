@@ -103,7 +103,7 @@ func (c *gdsf) request(key uint64, size int64) bool {
 		c.used -= n.size
 		delete(c.nodes, n.key)
 	}
-	n := &rankedNode{node: node{key: key, size: size, freq: 1}, rank: c.age + 1/float64(max(size, 1))}
+	n := &rankedNode{key: key, size: size, freq: 1, rank: c.age + 1/float64(max(size, 1))}
 	c.nodes[key] = n
 	c.used += size
 	heap.Push(&c.heap, n)

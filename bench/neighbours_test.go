@@ -46,7 +46,7 @@ func TestSilentFormEndsWithItsConnection(t *testing.T) {
 	defer site.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*neighbourTimeout)
 	defer cancel()
-	n := &neighbours{neighbourCase: neighbourCase{posts: true}, url: site.URL}
+	n := &neighbours{posts: true, url: site.URL}
 	n.send(ctx, singleConnection(net.IPv4(127, 0, 0, 1)), func() {})
 	if ctx.Err() != nil {
 		t.Error("the request waited for its deadline, want it to end with the connection")

@@ -123,7 +123,7 @@ func (p *process) pids() ([]int, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, child := range strings.Fields(string(children)) {
+	for child := range strings.FieldsSeq(string(children)) {
 		id, err := strconv.Atoi(child)
 		if err != nil {
 			return nil, err

@@ -32,7 +32,7 @@ type graphQLFixture struct {
 
 func testGraphQL(t *testing.T, key route.Key, test func(*graphQLFixture)) {
 	synctest.Test(t, func(t *testing.T) {
-		host := route.Host{Policy: route.Policy{GraphQL: new(true), Cache: route.Cache{Key: key}}}
+		host := route.Host{GraphQL: new(true), Cache: route.Cache{Key: key}}
 		b := &graphQLFixture{fixture: newFixture(t, host, false), responseBody: postResult}
 		origin := cachetest.Origin(func(r *http.Request) (*http.Response, error) {
 			var body []byte

@@ -28,7 +28,7 @@ func TestLongLivedNextJSPageCausesOneWarning(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var log strings.Builder
-				b := newFixture(t, route.Host{Policy: route.Policy{Cache: route.Cache{Freshness: c.rules}}}, false)
+				b := newFixture(t, route.Host{Cache: route.Cache{Freshness: c.rules}}, false)
 				b.cache.log = slog.New(slog.NewTextHandler(&log, nil))
 				files := map[string][]byte{"page": []byte("200\n" + c.header + "\n\npage\n")}
 				for _, step := range []string{"origin page", "get /", "get /news", "authority b.test", "get /", "want body page"} {

@@ -27,7 +27,7 @@ func TestOverflowBuffersAreBounded(t *testing.T) {
 				readers = append(readers, (&follower{fill: f}).attach())
 			}
 			done.Go(func() {
-				for n := byte(0); n < size/buffers.Size; n++ {
+				for n := range byte(size / buffers.Size) {
 					if err := f.body.writeOverflow(t.Context(), bytes.Repeat([]byte{n}, buffers.Size)); err != nil {
 						t.Error(err)
 					}

@@ -12,7 +12,7 @@ import (
 func TestPublishedCopy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, version := newFixture(t, route.Host{}, false), "1"
-		table, err := route.NewTable([]route.Host{{Names: []string{"*"}, Policy: route.Policy{Origin: route.Published}}})
+		table, err := route.NewTable([]route.Host{{Names: []string{"*"}, Origin: route.Published}})
 		if err != nil {
 			t.Fatal(err)
 		}

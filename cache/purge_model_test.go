@@ -302,9 +302,9 @@ func (m *purgeModel) post() {
 	if w.status != 204 {
 		return
 	}
-	done := []ackedPurge{{Purge: purged.Purge{Kind: purged.URL, Host: host, Name: target}, startEvent: begun, ackEvent: m.nextEvent()}}
+	done := []ackedPurge{{Kind: purged.URL, Host: host, Name: target, startEvent: begun, ackEvent: m.nextEvent()}}
 	if w.sentHeader.Get("Cache-Group-Invalidation") != "" {
-		done = append(done, ackedPurge{Purge: purged.Purge{Kind: purged.Group, Host: host, Name: "g0"}, startEvent: begun, ackEvent: m.nextEvent()})
+		done = append(done, ackedPurge{Kind: purged.Group, Host: host, Name: "g0", startEvent: begun, ackEvent: m.nextEvent()})
 	}
 	for i := range done {
 		m.purges = append(m.purges, done[i])

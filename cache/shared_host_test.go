@@ -96,9 +96,8 @@ func TestPurgeOfUnconfiguredHost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, route.Host{}, false)
 		serve := func(name string) {
-			table, err := route.NewTable([]route.Host{{Names: []string{name}, Policy: route.Policy{
-				Origin: "o", Cache: route.Cache{Key: route.Key{Query: route.Query{Deny: []string{"utm_*"}}}},
-			}}})
+			table, err := route.NewTable([]route.Host{{Names: []string{name},
+				Origin: "o", Cache: route.Cache{Key: route.Key{Query: route.Query{Deny: []string{"utm_*"}}}}}})
 			if err != nil {
 				t.Fatal(err)
 			}

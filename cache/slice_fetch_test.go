@@ -147,7 +147,7 @@ func TestLiveStreamEndsWithItsListeners(t *testing.T) {
 
 func TestMaxBytesLimitsChunkedBody(t *testing.T) {
 	withAndWithoutDisk(t, func(t *testing.T, disk bool) {
-		host := route.Host{Policy: route.Policy{Cache: route.Cache{MaxBytes: 1e6}}}
+		host := route.Host{Cache: route.Cache{MaxBytes: 1e6}}
 		b := newFixture(t, host, disk)
 		body := randomBytes(3e6, 1)
 		b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) {
@@ -166,7 +166,7 @@ func TestStoredBodyAboveMaxBytesIsNotFetchedAgain(t *testing.T) {
 	for _, size := range []int64{1000, 1001, 3 << 20, sliceThreshold + 1} {
 		for _, method := range []string{"GET", "HEAD"} {
 			synctest.Test(t, func(t *testing.T) {
-				b := newFixture(t, route.Host{Policy: route.Policy{Cache: route.Cache{MaxBytes: 1000}}}, true)
+				b := newFixture(t, route.Host{Cache: route.Cache{MaxBytes: 1000}}, true)
 				o := &rangeOrigin{size: size, etag: `"v1"`}
 				b.origin.handlers[""] = o.respond
 				b.do(t.Context(), b.request("GET", "/video"))

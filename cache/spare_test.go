@@ -66,7 +66,7 @@ func TestSpareHandlerSendsOnlyStoredSlices(t *testing.T) {
 
 func TestSpareHandlerDeclinesABypass(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newFixture(t, route.Host{Policy: route.Policy{Cache: route.Cache{Bypass: new(true)}}}, false)
+		b := newFixture(t, route.Host{Cache: route.Cache{Bypass: new(true)}}, false)
 		b.wantFromSpare(0, http.MethodGet, "/")
 	})
 }

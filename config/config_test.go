@@ -226,8 +226,8 @@ func TestTypes(t *testing.T) {
 		}
 		switch typ.Kind() {
 		case reflect.Struct:
-			for i := range typ.NumField() {
-				f := typ.Field(i)
+			for f := range typ.Fields() {
+				f := f
 				if key, inline := yamlKey(f); f.IsExported() && f.Tag.Get("yaml") == "" {
 					t.Errorf("%s: field %s has no yaml key", path, f.Name)
 				} else if inline {

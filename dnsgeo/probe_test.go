@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -93,10 +94,8 @@ func TestProbes(t *testing.T) {
 		got := ""
 		for end := time.Now().Add(20 * time.Second); time.Now().Before(end); {
 			got = addresses()
-			for _, w := range want {
-				if got == w {
-					return
-				}
+			if slices.Contains(want, got) {
+				return
 			}
 		}
 		t.Fatalf("answers are %q, want %q", got, want)

@@ -68,7 +68,7 @@ func wantHardened(t *testing.T, unit string) {
 		name, _, _ := strings.Cut(c.Name, "=")
 		set[name], unset[name] = set[name] || c.Set, unset[name] || !c.Set
 	}
-	for _, name := range strings.Fields(`NoNewPrivileges ProtectSystem ProtectHome PrivateTmp PrivateDevices ProtectClock ProtectHostname
+	for name := range strings.FieldsSeq(`NoNewPrivileges ProtectSystem ProtectHome PrivateTmp PrivateDevices ProtectClock ProtectHostname
 		ProtectKernelLogs ProtectKernelModules ProtectKernelTunables ProtectControlGroups ProtectProc RestrictNamespaces RestrictRealtime
 		RestrictSUIDSGID LockPersonality MemoryDenyWriteExecute RemoveIPC SystemCallArchitectures User`) {
 		if !set[name] || unset[name] {

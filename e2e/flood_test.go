@@ -230,7 +230,7 @@ func awaitIdle(t *testing.T, n *node) {
 	if got := metricSum(t, n, "edge_panics_total"); got != 0 || strings.Contains(n.output.String(), "panic") {
 		t.Errorf("%v panics:\n%s", got, tail(n.output.String(), 40))
 	}
-	for _, line := range strings.Split(n.metrics(t), "\n") {
+	for line := range strings.SplitSeq(n.metrics(t), "\n") {
 		name, value, _ := strings.Cut(line, " ")
 		if strings.HasPrefix(name, "edge_") && strings.HasPrefix(value, "-") {
 			t.Errorf("a metric below zero: %s", line)

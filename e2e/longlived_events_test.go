@@ -3,6 +3,7 @@ package e2e
 import (
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"sync/atomic"
 	"testing"
@@ -111,9 +112,7 @@ func TestPersonalEventsAreNotShared(t *testing.T) {
 	t.Parallel()
 	o := startLongLivedOrigin(t, false)
 	o.HandleFunc("/greet/", func(w http.ResponseWriter, r *http.Request) {
-		for name, values := range r.URL.Query() {
-			w.Header()[name] = values
-		}
+		maps.Copy(w.Header(), r.URL.Query())
 		w.Header().Set("X-Name", r.Header.Get("X-Name"))
 		sendEvents(w, "")
 		<-r.Context().Done()

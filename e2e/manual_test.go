@@ -135,7 +135,7 @@ func (m *manual) writeFile(t *testing.T, name, text string) {
 // yamlFromGuide returns the first YAML block that contains words in a page of docs/guides.
 func yamlFromGuide(t *testing.T, doc, words string) string {
 	t.Helper()
-	for _, part := range strings.Split(readText(t, "../docs/guides/"+doc), "\n\n") {
+	for part := range strings.SplitSeq(readText(t, "../docs/guides/"+doc), "\n\n") {
 		if text, fenced := strings.CutPrefix(part, "```yaml\n"); fenced && strings.Contains(part, words) {
 			return strings.TrimSuffix(text, "```")
 		}

@@ -3,6 +3,7 @@ package node
 import (
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -34,9 +35,7 @@ func TestCutResponsesAreErrorsAndCancelledOnesAreNot(t *testing.T) {
 		if r.Header.Get("Range") != "" { // edge tries to resume
 			panic(http.ErrAbortHandler)
 		}
-		for name, values := range r.URL.Query() {
-			w.Header()[name] = values
-		}
+		maps.Copy(w.Header(), r.URL.Query())
 		_, _ = io.WriteString(w, strings.Repeat("text\n", 20000))
 		_ = http.NewResponseController(w).Flush()
 		<-cut

@@ -26,8 +26,8 @@ func TestProblemsOfLogDeliveryShowTheAnswer(t *testing.T) {
 		{Origin: "down", WaitingSince: ago(5), Trouble: down},
 		{Origin: "wrong", WaitingSince: now, Trouble: refusing},
 		{Origin: "emptied", Trouble: refusing},
-		{Origin: "strict", Trouble: logsend.Trouble{LastDropAt: ago(4), LastDropAnswer: "status 400: bad line"}},
-		{Origin: "recovered", Trouble: logsend.Trouble{LastDropAt: ago(5), LastDropAnswer: "status 400: bad line"}},
+		{Origin: "strict", LastDropAt: ago(4), LastDropAnswer: "status 400: bad line"},
+		{Origin: "recovered", LastDropAt: ago(5), LastDropAnswer: "status 400: bad line"},
 	}, now) {
 		if p.Level == view.Warning {
 			got = append(got, p.What+" | "+p.Detail)

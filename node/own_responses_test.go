@@ -124,7 +124,7 @@ func TestRulesCannotShareResponsesOfATemporaryBypass(t *testing.T) {
 origins: {web: {url: WEB}}
 hosts: [{names: [a.test], origin: web, cache: {key: {only: true}}, response: {set: {Cache-Control: max-age=60, CDN-Cache-Control: max-age=60}}}]`)
 	s.expect("a.test", "GET / | Cookie: session=a > 200 | unseen cookie | Cache-Control: max-age=60 | CDN-Cache-Control: max-age=60")
-	if err := s.measures.Put(measure.Measure{Target: measure.Target{Kind: measure.Bypass, Host: "a.test"}, Expires: time.Now().Add(time.Hour)}, false); err != nil {
+	if err := s.measures.Put(measure.Measure{Kind: measure.Bypass, Host: "a.test", Expires: time.Now().Add(time.Hour)}, false); err != nil {
 		t.Fatal(err)
 	}
 	s.expect("a.test", "GET / | Cookie: session=a > 200 | saw cookie: session=a | Cache-Control: max-age=60, private | !CDN-Cache-Control")

@@ -190,7 +190,7 @@ func TestPrefetchGetsAFreshPageOrNothing(t *testing.T) {
 	s.expectWithoutOrigin("plain.test", "GET /page"+edgesPrefetch+wantRefusal)
 	s.expectWithoutOrigin("a.test", "GET /office"+edgesPrefetch+" > 403")
 
-	bypass := measure.Measure{Target: measure.Target{Kind: measure.Bypass, Host: "a.test"}, Expires: time.Now().Add(time.Hour)}
+	bypass := measure.Measure{Kind: measure.Bypass, Host: "a.test", Expires: time.Now().Add(time.Hour)}
 	if err := s.measures.Put(bypass, false); err != nil {
 		t.Fatal(err)
 	}

@@ -134,8 +134,7 @@ func TestScriptedFaults(t *testing.T) {
 			resp.Body.Close()
 		}
 		_, err := f.do("POST", "/_origin/close", nil)
-		var e *Error
-		if !errors.As(err, &e) {
+		if _, ok := errors.AsType[*Error](err); !ok {
 			t.Errorf("close: %v", err)
 		}
 		// Later requests still succeed after a stream was aborted.

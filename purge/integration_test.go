@@ -92,7 +92,7 @@ func startRealNode(t *testing.T, dir string, o *realOrigin) *realNode {
 		Prepare: cache.Prepare,
 	}, slog.New(slog.DiscardHandler))
 	must(err)
-	n.table, err = route.NewTable([]route.Host{{Names: []string{"*"}, Policy: route.Policy{Origin: "o"}}})
+	n.table, err = route.NewTable([]route.Host{{Names: []string{"*"}, Origin: "o"}})
 	must(err)
 	n.cache = cache.New(cache.Config{
 		Store: n.store, Proxy: proxy.New(proxy.Config{Origin: cachetest.Origin(o.respond)}), Match: n.table.Match,

@@ -17,8 +17,8 @@ func TestAccessComesBeforeLookup(t *testing.T) {
 	var lookups atomic.Int64
 	e := start(t, setup{
 		lookup: func(*message.Request) (cache.Hit, bool) { lookups.Add(1); return cache.Hit{}, false },
-		hosts: []route.Host{{Names: []string{"*"}, Policy: route.Policy{Origin: "o"}, Routes: []route.Path{
-			{Path: "/denied", Policy: route.Policy{Access: route.Access{Deny: []string{"127.0.0.0/8"}}}},
+		hosts: []route.Host{{Names: []string{"*"}, Origin: "o", Routes: []route.Path{
+			{Path: "/denied", Access: route.Access{Deny: []string{"127.0.0.0/8"}}},
 			{Path: "/h1", Policy: rateLimited(2)}, {Path: "/h1-over-TLS", Policy: rateLimited(2)}, {Path: "/h2", Policy: rateLimited(2)}, {Path: "/h3", Policy: rateLimited(2)},
 		}}},
 	})
@@ -51,7 +51,7 @@ func rateLimited(requests int) route.Policy {
 func TestDualStack(t *testing.T) {
 	e := start(t, setup{
 		config: Config{HTTP: []string{"[::]:0"}, HTTPS: []string{"[::]:0"}},
-		hosts:  []route.Host{{Names: []string{"*"}, Policy: route.Policy{Origin: "o", Access: route.Access{Deny: []string{"127.0.0.0/8"}}}}},
+		hosts:  []route.Host{{Names: []string{"*"}, Origin: "o", Access: route.Access{Deny: []string{"127.0.0.0/8"}}}},
 	})
 	http, https := e.httpAddr, e.httpsAddr
 	for host, status := range map[string]int{"127.0.0.1": 403, "[::1]": 200} {

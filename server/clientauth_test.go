@@ -61,8 +61,8 @@ func startMTLS(t *testing.T) *mtlsEdge {
 	g := &mtlsEdge{}
 	g.caFile, g.clientCert = clientAuthorityFile(t)
 	g.setup = setup{hosts: []route.Host{
-		{Names: []string{"plain.test"}, Policy: route.Policy{Origin: "o"}},
-		{Names: []string{"staff.test", "*.staff.test"}, ClientCA: g.caFile, Policy: route.Policy{Origin: "o"},
+		{Names: []string{"plain.test"}, Origin: "o"},
+		{Names: []string{"staff.test", "*.staff.test"}, ClientCA: g.caFile, Origin: "o",
 			Redirects: []route.Redirect{{Scheme: "http", Path: "/go", To: "https://{host}{target}"}}},
 	}}
 	g.setup.config.HTTP, g.setup.config.HTTPS = []string{"127.0.0.1:0"}, []string{"127.0.0.1:0"}

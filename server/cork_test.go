@@ -36,7 +36,7 @@ func TestCorkIsLimitedBySendBuffer(t *testing.T) {
 		}
 		received := make(chan []byte, 1)
 		go func() { b, _ := io.ReadAll(dialed); received <- b }()
-		meter := &bufferMeter{writeCounter: writeCounter{Conn: accepted}}
+		meter := &bufferMeter{Conn: accepted}
 		c := &conn{Conn: meter}
 		c.Cork(len(body))
 		for rest := body; len(rest) > 0; rest = rest[record:] {

@@ -45,7 +45,7 @@ func TestTargetsArriveAsSent(t *testing.T) {
 
 func TestHostHeaderHandling(t *testing.T) {
 	e := start(t, setup{handler: echo, hosts: []route.Host{
-		{Names: []string{"a.test"}, Policy: route.Policy{Origin: "o"}},
+		{Names: []string{"a.test"}, Origin: "o"},
 	}})
 	e.forEachProtocol(t, func(t *testing.T, c *client) {
 		scheme, _, _ := strings.Cut(c.baseURL, "://")
@@ -80,7 +80,7 @@ func TestHostHeaderHandling(t *testing.T) {
 }
 
 func TestRawHTTP1(t *testing.T) {
-	e := start(t, setup{handler: echo, hosts: []route.Host{{Names: []string{"a.test"}, Policy: route.Policy{Origin: "o"}}}})
+	e := start(t, setup{handler: echo, hosts: []route.Host{{Names: []string{"a.test"}, Origin: "o"}}})
 	tests := []struct {
 		name, request string
 		status        int
@@ -182,13 +182,13 @@ func TestHasBody(t *testing.T) {
 func TestRefusedRequests(t *testing.T) {
 	e := start(t, setup{hosts: []route.Host{{
 		Names:  []string{"a.test"},
-		Policy: route.Policy{Origin: "o"},
+		Origin: "o",
 		Redirects: []route.Redirect{
 			{Path: "/old/*", To: "/new/{rest}", Status: 301},
 		},
 		Routes: []route.Path{
-			{Path: "/read/*", Policy: route.Policy{Methods: []string{"GET"}}},
-			{Path: "/a/b", Policy: route.Policy{Methods: []string{"GET"}}},
+			{Path: "/read/*", Methods: []string{"GET"}},
+			{Path: "/a/b", Methods: []string{"GET"}},
 		},
 	}, {
 		Names:     []string{"moved.test"},

@@ -15,7 +15,7 @@ import (
 )
 
 func TestHSTS(t *testing.T) {
-	host := route.Host{Names: []string{"*"}, HSTS: route.HSTS{MaxAge: 24 * time.Hour, Subdomains: true}, Policy: route.Policy{Origin: "o"},
+	host := route.Host{Names: []string{"*"}, HSTS: route.HSTS{MaxAge: 24 * time.Hour, Subdomains: true}, Origin: "o",
 		Redirects: []route.Redirect{{Path: "/old", To: "/new"}}}
 	e := start(t, setup{hosts: []route.Host{host}, handler: func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Strict-Transport-Security", "max-age=1") // as if from an origin
@@ -46,7 +46,7 @@ func TestHSTSOnHits(t *testing.T) {
 		return originResponse(200, "x", "Cache-Control", "max-age=60", "Strict-Transport-Security", "max-age=1"), nil
 	})
 	var inline atomic.Int64
-	host := route.Host{Names: []string{"*"}, HSTS: route.HSTS{MaxAge: time.Hour}, Policy: route.Policy{Origin: "o"}}
+	host := route.Host{Names: []string{"*"}, HSTS: route.HSTS{MaxAge: time.Hour}, Origin: "o"}
 	e := start(t, setup{hosts: []route.Host{host}, handler: c.ServeHTTP, lookup: func(r *message.Request) (cache.Hit, bool) {
 		hit, ok := c.Lookup(r)
 		if ok {

@@ -199,8 +199,8 @@ func TestBodyBytes(t *testing.T) {
 	read := make(chan error, 16)
 	e := start(t, setup{
 		config: Config{Limits: Limits{BodyBytes: 1000}},
-		hosts: []route.Host{{Names: []string{"*"}, Policy: route.Policy{Origin: "o"}, Routes: []route.Path{
-			{Path: "/large/*", Policy: route.Policy{BodyBytes: 3000}}, {Path: "/small", Policy: route.Policy{BodyBytes: 10}},
+		hosts: []route.Host{{Names: []string{"*"}, Origin: "o", Routes: []route.Path{
+			{Path: "/large/*", BodyBytes: 3000}, {Path: "/small", BodyBytes: 10},
 		}}},
 		handler: func(w http.ResponseWriter, r *http.Request) {
 			_, err := io.Copy(io.Discard, r.Body)

@@ -69,7 +69,7 @@ func TestEventsWaitForTheDisk(t *testing.T) {
 func TestRowHasTheMostFrequentReason(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := startProcess(t, t.TempDir())
-		for _, why := range strings.Fields("new cookie cookie stale cookie stale") {
+		for why := range strings.FieldsSeq("new cookie cookie stale cookie stale") {
 			p.lock.Lock()
 			p.rows = []view.IntervalRow{{List: "fetches", Key: "a.test/", Why: why, Count: 10}}
 			p.lock.Unlock()

@@ -59,7 +59,7 @@ func TestTwoProcessesAddUp(t *testing.T) {
 		}
 		check(t, "bytes while both run", p.all().Bytes, 111107)
 		old.stop()
-		want := Node{Name: "a", RecordsSince: began, Counts: Counts{Requests: 23, Bytes: 111107}, PeerBytes: 23}
+		want := Node{Name: "a", RecordsSince: began, Requests: 23, Bytes: 111107, PeerBytes: 23}
 		check(t, "node", p.all().Nodes, []Node{want})
 	})
 }

@@ -37,7 +37,7 @@ type rankedRow struct {
 func (k ranking) add(r Row) {
 	sum := k[r.Key]
 	if sum == nil {
-		sum = &rankedRow{Row: Row{Key: strings.Clone(r.Key), Scheme: strings.Clone(r.Scheme)}} // r may point into a buffer
+		sum = &rankedRow{Key: strings.Clone(r.Key), Scheme: strings.Clone(r.Scheme)} // r may point into a buffer
 		k[sum.Key] = sum
 	}
 	if sum.Count += r.Count; r.Why == "" {

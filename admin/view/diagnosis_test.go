@@ -15,7 +15,7 @@ func TestDriftReportsTheMinority(t *testing.T) {
 		var responses []response
 		for i, version := range strings.Fields(versions) {
 			digest, group, _ := strings.Cut(version, "/")
-			responses = append(responses, response{Member: Member{Name: string(rune('a' + i))}, HostsVersion: HostsVersion{group, digest}})
+			responses = append(responses, response{Name: string(rune('a' + i)), HostsVersion: HostsVersion{group, digest}})
 		}
 		got := ""
 		for _, p := range problemsOf(responses) {
@@ -51,7 +51,7 @@ func TestHostHasOneLineOfErrors(t *testing.T) {
 	} {
 		var responses []response
 		for i, problems := range test.nodes {
-			responses = append(responses, response{Member: Member{Name: string(rune('a' + i))}, Problems: problems})
+			responses = append(responses, response{Name: string(rune('a' + i)), Problems: problems})
 		}
 		var got strings.Builder
 		for _, p := range problemsOf(responses) {

@@ -55,7 +55,7 @@ func TestEachNodeKeepsItsOwnDetail(t *testing.T) {
 		var responses []response
 		for i, detail := range details {
 			p := OriginDown.Problem(detail, time.Time{}, "web")
-			responses = append(responses, response{Member: Member{Name: string(rune('a' + i))}, Problems: []Problem{p}})
+			responses = append(responses, response{Name: string(rune('a' + i)), Problems: []Problem{p}})
 		}
 		checkEqual(t, "detail", problemsOf(responses)[0].Detail, want)
 	}
@@ -69,8 +69,8 @@ func TestProblemIsIdentifiedByItsCode(t *testing.T) {
 	current.LastSeen = seen
 	ofRelease012 := Problem{Level: Critical, What: "origin web is down", Kind: "origin NAME is down"}
 	merged := problemsOf([]response{
-		{Member: Member{Name: "a"}, Problems: []Problem{ofRelease012}},
-		{Member: Member{Name: "b"}, Problems: []Problem{current}},
+		{Name: "a", Problems: []Problem{ofRelease012}},
+		{Name: "b", Problems: []Problem{current}},
 	})
 	checkEqual(t, "problems", len(merged), 1)
 	checkEqual(t, "identity", fmt.Sprint(merged[0].Code, merged[0].Subjects, merged[0].Nodes), "origin-down[web] [a b]")
@@ -79,9 +79,9 @@ func TestProblemIsIdentifiedByItsCode(t *testing.T) {
 
 func TestOriginDownOnOneNodeNamesTheRemedy(t *testing.T) {
 	down := []Problem{OriginDown.Problem("timeout", time.Time{}, "web")}
-	a := response{Member: Member{Name: "a"}, Problems: down}
-	b := response{Member: Member{Name: "b"}, Problems: down}
-	healthy := response{Member: Member{Name: "c"}}
+	a := response{Name: "a", Problems: down}
+	b := response{Name: "b", Problems: down}
+	healthy := response{Name: "c"}
 	detail := func(responses ...response) string { return problemsOf(responses)[0].Detail }
 	checkEqual(t, "one of two nodes", detail(a, healthy), "timeout; if other nodes reach it, run edge nodes out a")
 	checkEqual(t, "two of three nodes", detail(a, b, healthy), "timeout")

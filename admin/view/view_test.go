@@ -70,8 +70,8 @@ func runInCluster(t *testing.T, test func(t *testing.T, a, b, c *testNode)) {
 
 func request(kind Kind, target string) Request {
 	r := Request{
-		Summary: Summary{Route: "*.test", Host: "a.test:8080", Target: target, Kind: kind, Status: 200, Bytes: 100, Client: netip.MustParseAddr("192.0.2.1")},
-		Start:   time.Now(), Method: "GET", UserAgent: "curl", Referrer: "https://b.test/?secret",
+		Route: "*.test", Host: "a.test:8080", Target: target, Kind: kind, Status: 200, Bytes: 100, Client: netip.MustParseAddr("192.0.2.1"),
+		Start: time.Now(), Method: "GET", UserAgent: "curl", Referrer: "https://b.test/?secret",
 	}
 	switch kind {
 	case Fetched:

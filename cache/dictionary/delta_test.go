@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -70,9 +71,7 @@ func (x exchange) run(t *testing.T) (*Compressor, []message.Field, []byte) {
 	t.Cleanup(running.Wait)
 
 	files := map[string]string{oldPath: oldText, newPath: newText}
-	for name, text := range x.files {
-		files[name] = text
-	}
+	maps.Copy(files, x.files)
 	var archive bytes.Buffer
 	w := tar.NewWriter(&archive)
 	for name, text := range files {
@@ -131,7 +130,7 @@ func TestWhoGetsADelta(t *testing.T) {
 	}
 	staff := route.Policy{Access: route.Access{Allow: []string{"198.51.100.0/24"}}}
 	redirects := func(text string) map[string]string { return map[string]string{"_redirects": text} }
-	rewriting := func(w route.Rewrite) route.Host { return route.Host{Policy: route.Policy{Rewrite: &w}} }
+	rewriting := func(w route.Rewrite) route.Host { return route.Host{Rewrite: &w} }
 	largest := strings.Repeat("a", fileBytesMax)
 	for name, c := range map[string]struct {
 		exchange

@@ -132,7 +132,7 @@ func (p annsPeers) Fetch(context.Context, string, *cache.PeerRequest, func(int, 
 		{"cache-control", "max-age=600"}, {"cache-status", p.status}, {"content-type", "text/html"},
 	}
 	return &cache.PeerResponse{
-		PeerHeader: cache.PeerHeader{Status: http.StatusOK, Fields: fields, FreshFor: time.Minute},
+		Status: http.StatusOK, Fields: fields, FreshFor: time.Minute,
 		Message: &http.Response{StatusCode: http.StatusOK, Header: http.Header{}, ContentLength: int64(len(page)),
 			Body: io.NopCloser(strings.NewReader(page))},
 	}, cache.RetryNever, nil

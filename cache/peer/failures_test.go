@@ -91,7 +91,7 @@ func TestOwnerCannotReachOrigin(t *testing.T) {
 func TestFailureIsAttributedToOwnerOrOrigin(t *testing.T) {
 	const timeout = originFailure("http_response_timeout")
 	request := func(target string) *cache.PeerRequest {
-		return &cache.PeerRequest{Request: message.Request{Target: target, Route: &route.Route{Origin: "o"}}}
+		return &cache.PeerRequest{Target: target, Route: &route.Route{Origin: "o"}}
 	}
 	for _, tt := range []struct {
 		err       error

@@ -13,7 +13,7 @@ import (
 func (b *fixture) convertImagesBelow(path string) {
 	images := route.Policy{Cache: route.Cache{Images: &route.Images{Widths: []int{320}}}}
 	table, err := route.NewTable([]route.Host{{
-		Names: []string{"a.test"}, Policy: route.Policy{Origin: "o"},
+		Names: []string{"a.test"}, Origin: "o",
 		Routes: []route.Path{{Path: path, Policy: images}},
 	}})
 	if err != nil {

@@ -36,7 +36,7 @@ type fixture struct {
 func withFixture(t *testing.T, test func(*fixture)) {
 	synctest.Test(t, func(t *testing.T) {
 		table, err := route.NewTable([]route.Host{{
-			Names: []string{"a.test", "forbidden.test"}, Policy: route.Policy{Origin: "o"},
+			Names: []string{"a.test", "forbidden.test"}, Origin: "o",
 			Redirects: []route.Redirect{{Scheme: "http", To: "https://{host}{target}"}},
 		}})
 		if err != nil {

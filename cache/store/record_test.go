@@ -62,7 +62,7 @@ func TestRecordRoundTrip(t *testing.T) {
 
 // Flipping any bit of a head makes the record invalid.
 func TestRecordBitFlips(t *testing.T) {
-	h := &objectHead{key: "key", meta: testMeta(3, 100), checksums: checksums(nil, testBody(3, 100)), recordPrefix: recordPrefix{bodyBytes: 100}}
+	h := &objectHead{key: "key", meta: testMeta(3, 100), checksums: checksums(nil, testBody(3, 100)), bodyBytes: 100}
 	head, err := encodeObject(h)
 	if err != nil {
 		t.Fatal(err)
@@ -126,11 +126,11 @@ func repairHeadChecksum(b []byte) {
 }
 
 func FuzzRecord(f *testing.F) {
-	object, _ := encodeObject(&objectHead{key: "key", meta: testMeta(3, 100), checksums: checksums(nil, testBody(3, 100)), recordPrefix: recordPrefix{bodyBytes: 100}})
+	object, _ := encodeObject(&objectHead{key: "key", meta: testMeta(3, 100), checksums: checksums(nil, testBody(3, 100)), bodyBytes: 100})
 	manifest, _ := encodeObject(&objectHead{key: "key", meta: testMeta(3, 10<<20), fillID: 99, sliceBytes: 1 << 20})
 	f.Add(object)
 	f.Add(manifest)
-	f.Add(encodeSlice(&sliceHead{fillID: 1, keyFingerprint: 2, number: 3, checksums: []uint32{4}, recordPrefix: recordPrefix{bodyBytes: 5}}))
+	f.Add(encodeSlice(&sliceHead{fillID: 1, keyFingerprint: 2, number: 3, checksums: []uint32{4}, bodyBytes: 5}))
 	f.Add(encodeRemovals([]removal{{1, 2}, {3, 4}}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		repairHeadChecksum(b)

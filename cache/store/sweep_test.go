@@ -257,7 +257,7 @@ func TestSweepOfReclaimedSegment(t *testing.T) {
 	})
 	v.segments.evict(seg)
 	p := &throttle{ctx: context.Background()}
-	s := volumeSweep{Sweep: Sweep{Disk: func(m *Meta) *Meta { t.Error("checked"); return m }}, store: b.Tiered, volume: v, throttle: p}
+	s := volumeSweep{Disk: func(m *Meta) *Meta { t.Error("checked"); return m }, store: b.Tiered, volume: v, throttle: p}
 	if err := s.sweepSegment(seg); err != nil {
 		t.Error(err)
 	}

@@ -44,7 +44,7 @@ func runNode(t *testing.T, cfg node.Config) runningNode {
 			t.Error(err)
 		}
 	})
-	n := runningNode{nodeFlags: nodeFlags{Data: cfg.Config.Data}}
+	n := runningNode{Data: cfg.Config.Data}
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
 	var st admin.Status

@@ -30,7 +30,7 @@ func TestPublishWaitsForImagesAtMostItsTimeout(t *testing.T) {
 			io.WriteString(w, c.receipt)
 		}))
 		defer node.Close()
-		command := publishCmd{Timeout: time.Millisecond, nodeFlags: nodeFlags{Admin: node.URL, Token: "x"}}
+		command := publishCmd{Timeout: time.Millisecond, Admin: node.URL, Token: "x"}
 		var printed strings.Builder
 		command.followImages("A", &printed)
 		if !strings.Contains(printed.String(), c.want) {

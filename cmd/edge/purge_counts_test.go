@@ -56,7 +56,7 @@ func TestPurgeWaitRepeatsItsRequestForCounts(t *testing.T) {
 		_ = json.NewEncoder(w).Encode(receiptWith(b))
 	}))
 	defer node.Close()
-	c := purgeCmd{All: true, Wait: true, Timeout: time.Second, nodeFlags: nodeFlags{Admin: node.URL, Token: "x"}}
+	c := purgeCmd{All: true, Wait: true, Timeout: time.Second, Admin: node.URL, Token: "x"}
 	var out strings.Builder
 	printer := &receiptPrinter{waitForNodes: true, countWaitLeft: time.Minute, stdout: &out, progress: &out}
 	if err := c.purge(nil, printer); err != nil || printer.close() != nil {

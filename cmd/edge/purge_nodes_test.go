@@ -42,8 +42,8 @@ func TestPurgeWaitShowsNodes(t *testing.T) {
 		n := startAdmin(t)
 		n.purges.neverConverges = test.never
 		var out, progress strings.Builder
-		cmd := purgeCmd{All: true, Wait: test.wait, JSON: test.json, Timeout: 10 * time.Millisecond}
-		cmd.Data = n.dataDir
+		cmd := purgeCmd{All: true, Wait: test.wait, JSON: test.json, Timeout: 10 * time.Millisecond,
+			Data: n.dataDir}
 		if err := cmd.run(strings.NewReader(""), &out, &progress); (err != nil) != test.never {
 			t.Errorf("%+v: %v", test, err)
 		}

@@ -250,7 +250,7 @@ func TestPurgeRetriesWithSameKey(t *testing.T) {
 	}))
 	defer busy.Close()
 	var out, progress strings.Builder
-	c := purgeCmd{All: true, Timeout: time.Second, nodeFlags: nodeFlags{Admin: busy.URL, Token: "x"}}
+	c := purgeCmd{All: true, Timeout: time.Second, Admin: busy.URL, Token: "x"}
 	if err := c.run(nil, &out, &progress); err != nil || !strings.Contains(out.String(), "00000000-0000-0000-0000-000000000001") {
 		t.Errorf("%v: %s", err, &out)
 	}
@@ -271,7 +271,7 @@ func TestPurgeWaitsForAReceiptAboveTheRateLimit(t *testing.T) {
 	}))
 	defer limited.Close()
 	var out, progress strings.Builder
-	c := purgeCmd{All: true, Timeout: time.Second, nodeFlags: nodeFlags{Admin: limited.URL, Token: "x"}}
+	c := purgeCmd{All: true, Timeout: time.Second, Admin: limited.URL, Token: "x"}
 	if err := c.run(nil, &out, &progress); err != nil || !strings.Contains(out.String(), id) {
 		t.Errorf("got %v and %q, want the receipt", err, &out)
 	}

@@ -11,7 +11,7 @@ import (
 func TestUsageCSVHasNoFormulasAndNamesAbsentNodes(t *testing.T) {
 	var out strings.Builder
 	err := printUsageCSV(&out, &history.Report{Nodes: []history.Node{
-		{Name: "-a", PeerBytes: 9, Hosts: []history.Host{{Name: "=1,\"\x1b\n;@x", Counts: history.Counts{Requests: 1, Bytes: 1 << 60}}}},
+		{Name: "-a", PeerBytes: 9, Hosts: []history.Host{{Name: "=1,\"\x1b\n;@x", Requests: 1, Bytes: 1 << 60}}},
 		{Name: "b", Missing: "silent"},
 		{Name: "c", RecordsSince: time.Date(2026, 12, 1, 9, 5, 0, 0, time.UTC)},
 	}})

@@ -38,7 +38,7 @@ var countriesByContinent = map[string]string{
 func countryTable() map[string]Country {
 	table := make(map[string]Country)
 	for continent, members := range countriesByContinent {
-		for _, code := range strings.Fields(members) {
+		for code := range strings.FieldsSeq(members) {
 			table[code] = Country{Continent: continent}
 		}
 	}

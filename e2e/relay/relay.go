@@ -17,6 +17,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"time"
 )
@@ -94,12 +95,7 @@ func (r *Relay) Partition(from ...netip.Addr) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.isPartitioned = func(client netip.Addr) bool {
-		for _, a := range from {
-			if a == client {
-				return true
-			}
-		}
-		return len(from) == 0
+		return len(from) == 0 || slices.Contains(from, client)
 	}
 }
 
@@ -274,8 +270,7 @@ func (r *Relay) pipe(ctx context.Context, client netip.Addr, from, to *net.TCPCo
 			}
 		}
 		if err != nil {
-			var reset *net.OpError
-			if errors.As(err, &reset) {
+			if _, ok := errors.AsType[*net.OpError](err); ok {
 				to.SetLinger(0)
 				to.Close()
 			}

@@ -199,13 +199,13 @@ func TestSiteHeadersDescribeOnlyTheRequestedFile(t *testing.T) {
 	for target, result := range map[string]string{"/b.js": "404 missing", "/app/b.js": "200 app"} {
 		wantHeaders(t, s.want(target, result), "Content-Type", "text/html; charset=utf-8", "Content-Encoding", "", "Cache-Control", standard, "X-Site", "a")
 	}
-	s = newSite(t, route.Host{Policy: route.Policy{Access: route.Access{Ask: &route.Ask{Origin: "auth"}}}}, files)
+	s = newSite(t, route.Host{Access: route.Access{Ask: &route.Ask{Origin: "auth"}}}, files)
 	wantHeaders(t, s.want("/a.js", "200 plain"), "Cache-Control", "private, max-age=60")
 }
 
 func TestSiteRulesRespectAccessAndKeys(t *testing.T) {
 	files := map[string]string{"open.html": "open", "staff/a.html": "secret", "_redirects": "/in /staff/a.html 200\n/ok /open.html 200\n"}
-	staff := route.Path{Path: "/staff/*", Policy: route.Policy{Access: route.Access{Allow: []string{"198.51.100.0/24"}}}}
+	staff := route.Path{Path: "/staff/*", Access: route.Access{Allow: []string{"198.51.100.0/24"}}}
 	personal := "private, no-store|" + message.LoginDirective
 	s := newSite(t, route.Host{Routes: []route.Path{staff}}, files)
 	wantHeaders(t, s.want("/in", notFound), "Cache-Control", personal, "Surrogate-Control", "")

@@ -11,7 +11,7 @@ var (
 	outcome503        = Outcome{Kind: BadResponse, Latency: time.Millisecond} // or another error status
 )
 
-func hintForURL(url uint64) Hint { return Hint{User: User{URL: url}} }
+func hintForURL(url uint64) Hint { return Hint{URL: url} }
 
 // A single failing URL ejects no endpoint, regardless of the number of endpoints and of other traffic.
 func TestFailingURLOpensNoBreaker(t *testing.T) {
@@ -202,7 +202,7 @@ func TestSecondOpinion(t *testing.T) {
 			if tt.lastServed != 0 {
 				sendRequest(t, p, hintForURL(tt.lastServed), outcome200)
 			}
-			post := Hint{User: User{URL: 1, Write: true}, AvoidTrial: true, Prefer: tt.prefer, Sticky: tt.sticky}
+			post := Hint{URL: 1, Write: true, AvoidTrial: true, Prefer: tt.prefer, Sticky: tt.sticky}
 			got := steadyRequests(t, p, 300, post, map[string]Outcome{"a:1": outcome503, "b:1": tt.standby})
 			wantBetween(t, name+": requests at the standby", got["b:1"], tt.low, tt.high)
 		})
@@ -212,7 +212,7 @@ func TestSecondOpinion(t *testing.T) {
 func TestCommonOutageExcusesNoEndpointThatKeepsFailing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newTestPool(t, roundRobinConfig())
-		post := Hint{User: User{URL: 1, Write: true}, AvoidTrial: true}
+		post := Hint{URL: 1, Write: true, AvoidTrial: true}
 		steadyRequests(t, p, 20, post, map[string]Outcome{"a:1": outcome503, "b:1": outcome503})
 		want(t, "breakers opened while both fail", p.stats.BreakerOpened.Load(), 0)
 		got := steadyRequests(t, p, 200, post, map[string]Outcome{"a:1": outcome503, "b:1": outcome200})

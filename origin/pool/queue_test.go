@@ -31,11 +31,11 @@ func withQueue(t *testing.T, concurrency, queue int, tickets bool, test func(*qu
 	})
 }
 
-func from(client uint64) Hint { return Hint{User: User{Client: client}} }
+func from(client uint64) Hint { return Hint{Client: client} }
 
 func withTicket(client uint64) Hint {
 	<-time.After(time.Millisecond)
-	return Hint{User: User{Client: client}, Ticket: testSigner.Claim(testSigner.Issue(false).Value)}
+	return Hint{Client: client, Ticket: testSigner.Claim(testSigner.Issue(false).Value)}
 }
 
 func (f *queueFixture) hold(client uint64) *Lease { return pick(f.t, f.Pool, from(client)) }
@@ -81,9 +81,9 @@ func TestQueueOrder(t *testing.T) {
 			f.send("heavy", from(1))
 			f.send("second", from(2))
 			f.send("new", from(5))
-			f.send("forged", Hint{User: User{Client: 6}, Ticket: testSigner.Claim(ticket.NewSigner(nil).Issue(false).Value)})
-			f.send("post", Hint{User: User{Client: 7, Write: true}})
-			f.send("revalidation", Hint{User: User{Client: 8}, Background: true})
+			f.send("forged", Hint{Client: 6, Ticket: testSigner.Claim(ticket.NewSigner(nil).Issue(false).Value)})
+			f.send("post", Hint{Client: 7, Write: true})
+			f.send("revalidation", Hint{Client: 8, Background: true})
 			f.send("young", young)
 			f.send("old", old)
 			waiting := f.State().WaitingByRank
@@ -197,7 +197,7 @@ func TestSlowCountsReadsWithoutAResponse(t *testing.T) {
 		f.hold(1)
 		f.hold(2).Observe(outcomeSuccess) // a long download
 		f.hold(3).Done()
-		pick(f.t, f.Pool, Hint{User: User{Write: true}})
+		pick(f.t, f.Pool, Hint{Write: true})
 		<-time.After(SlowAfter + time.Second)
 		f.hold(4)
 		want(f.t, "slow requests", f.State().Slow, 1)
@@ -218,8 +218,8 @@ func TestJoinedFetchOvertakesPrivateRequests(t *testing.T) {
 			held := f.hold(1)
 			joined := make(chan struct{})
 			f.send("private", from(2))
-			f.send("alone", Hint{User: User{Client: 3}, Joined: make(chan struct{})})
-			f.send("shared", Hint{User: User{Client: 4}, Joined: joined})
+			f.send("alone", Hint{Client: 3, Joined: make(chan struct{})})
+			f.send("shared", Hint{Client: 4, Joined: joined})
 			f.send("ticket", withTicket(5))
 			close(joined)
 			synctest.Wait()
@@ -237,7 +237,7 @@ func TestJoinedFetchWaitsForTheQueueTimeout(t *testing.T) {
 		f.wantWithin(overloadedAfter, "")
 		joined := make(chan struct{})
 		f.send("new", from(3))
-		f.send("shared", Hint{User: User{Client: 4}, Joined: joined})
+		f.send("shared", Hint{Client: 4, Joined: joined})
 		f.wantWithin(newClientWait/2, "")
 		close(joined)
 		f.wantWithin(timeout-newClientWait/2-time.Millisecond, "new! first!")

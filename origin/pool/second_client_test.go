@@ -29,8 +29,8 @@ func newCheckedPool(t *testing.T, health string, urls uint64) *Pool {
 	for _, e := range p.endpoints {
 		p.recordProbe(e, nil, &p.cfg.Health, true)
 	}
-	sendRequest(t, p, Hint{User: User{Client: 8, URL: 99}}, outcome503)
-	sendRequest(t, p, Hint{User: User{Client: 9, URL: 99}}, outcome503)
+	sendRequest(t, p, Hint{Client: 8, URL: 99}, outcome503)
+	sendRequest(t, p, Hint{Client: 9, URL: 99}, outcome503)
 	for url := range urls {
 		sendRequest(t, p, hintForURL(1+url), outcome200)
 	}
@@ -76,7 +76,7 @@ func TestOtherFailuresOfOneClientEject(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			p := newCheckedPool(t, HealthHTTP, 1)
 			for url := range uint64(p.cfg.Breaker.Consecutive) {
-				sendRequest(t, p, Hint{User: User{Client: 1, URL: 1 + url}}, failure)
+				sendRequest(t, p, Hint{Client: 1, URL: 1 + url}, failure)
 			}
 			want(t, "the primary's breaker", state(t, p, "a:1").Breaker, "open")
 		})

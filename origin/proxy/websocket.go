@@ -13,7 +13,6 @@ import (
 	"strings"
 	"time"
 
-	"edgecdn/cache/policy"
 	"edgecdn/internal/reason"
 	"edgecdn/request/message"
 	"edgecdn/request/relay"
@@ -48,7 +47,7 @@ func (x *Responder) serveUpgrade() {
 	case resp.StatusCode/100 == 2 && x.r.Proto != message.HTTP1: // the client would mistake it for an open socket
 		x.Fail(http.StatusBadGateway, "http_upgrade_failed", "the origin did not switch protocols")
 	case resp.StatusCode != http.StatusSwitchingProtocols:
-		x.Relay(&Response{Response: resp, Received: policy.Received{Fields: fields, HasLength: sized}})
+		x.Relay(&Response{Response: resp, Fields: fields, HasLength: sized})
 	case !open || !strings.EqualFold(switched, protocol):
 		x.Fail(http.StatusBadGateway, "http_upgrade_failed", "the origin switched to a protocol that was not requested")
 	case x.r.Proto == message.HTTP1:

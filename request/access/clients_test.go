@@ -14,9 +14,9 @@ import (
 
 func hostRoutes(t testing.TB, host route.Access, paths map[string]route.Access) func(path string) *route.Route {
 	t.Helper()
-	h := route.Host{Names: []string{"a.test"}, Policy: route.Policy{Origin: "o", Access: host}}
+	h := route.Host{Names: []string{"a.test"}, Origin: "o", Access: host}
 	for path, a := range paths {
-		h.Routes = append(h.Routes, route.Path{Path: path, Policy: route.Policy{Access: a}})
+		h.Routes = append(h.Routes, route.Path{Path: path, Access: a})
 	}
 	table, err := route.NewTable([]route.Host{h})
 	if err != nil {

@@ -40,9 +40,9 @@ func request(text string, rt *route.Route) *message.Request {
 func TestMeasuresApplyUntilTheyExpire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, shared := newSet(), new(route.Route)
-		s.order(t, Order{Target: Target{Kind: Block, Client: "192.0.2.1/32"}, For: "1h"}, Order{Target: Target{Kind: Block, Client: "2001:DB8::/64"}, For: "1h"},
-			Order{Target: Target{Kind: Block, Host: "a.test", Client: "10.0.0.0/8", Agent: "*Bot*"}, For: "1h"},
-			Order{Target: Target{Kind: Maintenance, Host: "m.test"}, Except: "10.0.0.7", For: "1m"}, Order{Target: Target{Kind: Bypass, Host: "m.test"}, For: "2m"})
+		s.order(t, Order{Kind: Block, Client: "192.0.2.1/32", For: "1h"}, Order{Kind: Block, Client: "2001:DB8::/64", For: "1h"},
+			Order{Kind: Block, Host: "a.test", Client: "10.0.0.0/8", Agent: "*Bot*", For: "1h"},
+			Order{Kind: Maintenance, Host: "m.test", Except: "10.0.0.7", For: "1m"}, Order{Kind: Bypass, Host: "m.test", For: "2m"})
 		cases := map[string]string{
 			"GET a.test 192.0.2.1 x": "403", "GET m.test ::ffff:192.0.2.1 x": "403", "PURGE a.test 2001:db8::9%eth0 x": "403", "GET a.test 192.0.2.2 aBot": "0 false",
 			"GET a.test:8080 10.0.0.1 aBot/1": "403", "GET b.test 10.0.0.1 aBot": "0 false", "GET a.test 10.0.0.1 x": "0 false",
@@ -68,7 +68,7 @@ func TestApplyAllocatesNothing(t *testing.T) {
 		if n := testing.AllocsPerRun(10, func() { s.Apply(r) }); n != 0 {
 			t.Errorf("with %d measures: got %v allocations, want 0", active, n)
 		}
-		s.order(t, Order{Target: Target{Kind: Block, Agent: "*Bot*"}, For: "1h"})
+		s.order(t, Order{Kind: Block, Agent: "*Bot*", For: "1h"})
 	}
 }
 
@@ -110,11 +110,11 @@ func TestLimitedTokensLeaveRoomForOthers(t *testing.T) {
 			t.Errorf("customer %d: %d accepted and %d active, want %d and 0", customer, accepted, len(s.Active()), want)
 		}
 	}
-	again := Measure{Target: Target{Kind: Block, Host: "0.test", Agent: "0"}, Expires: time.Now().Add(time.Hour), By: "0.test"}
+	again := Measure{Kind: Block, Host: "0.test", Agent: "0", Expires: time.Now().Add(time.Hour), By: "0.test"}
 	if err := s.Put(again, true); err != nil {
 		t.Errorf("repeating an ended measure: %v, want it to need no more room", err)
 	}
-	s.order(t, Order{Target: Target{Kind: Maintenance, Host: "a.test"}, For: "1h"})
+	s.order(t, Order{Kind: Maintenance, Host: "a.test", For: "1h"})
 }
 
 func TestInvalidOrders(t *testing.T) {
@@ -139,13 +139,13 @@ func TestOrdersAtTheLimitsAreValid(t *testing.T) {
 		order Order
 		want  string // "" for an error
 	}{
-		{Order{Target: Target{Kind: Bypass, Host: host}, For: "1s"}, "bypass on " + host},
-		{Order{Target: Target{Kind: Bypass, Host: host + "a"}, For: "1s"}, ""},
-		{Order{Target: Target{Kind: Bypass, Host: "a.test"}, For: "999ms"}, ""},
-		{Order{Target: Target{Kind: Bypass, Host: "a.test", Agent: "a"}, For: "1s"}, ""},
-		{Order{Target: Target{Kind: Block, Agent: agent}, For: "7d"}, `block agent "` + agent + `" on all hosts`},
-		{Order{Target: Target{Kind: Block, Agent: agent + "a"}, For: "7d"}, ""},
-		{Order{Target: Target{Kind: Block, Client: "0.0.0.0/0", Agent: "a*", Host: "A.test:8443"}, Except: "10.0.0.1/32", For: "1h"}, `block 0.0.0.0/0 agent "a*" on a.test except for 10.0.0.1`},
+		{Order{Kind: Bypass, Host: host, For: "1s"}, "bypass on " + host},
+		{Order{Kind: Bypass, Host: host + "a", For: "1s"}, ""},
+		{Order{Kind: Bypass, Host: "a.test", For: "999ms"}, ""},
+		{Order{Kind: Bypass, Host: "a.test", Agent: "a", For: "1s"}, ""},
+		{Order{Kind: Block, Agent: agent, For: "7d"}, `block agent "` + agent + `" on all hosts`},
+		{Order{Kind: Block, Agent: agent + "a", For: "7d"}, ""},
+		{Order{Kind: Block, Client: "0.0.0.0/0", Agent: "a*", Host: "A.test:8443", Except: "10.0.0.1/32", For: "1h"}, `block 0.0.0.0/0 agent "a*" on a.test except for 10.0.0.1`},
 	} {
 		m, err := c.order.Parse()
 		if (err != nil) != (c.want == "") || err == nil && m.String() != c.want {
@@ -157,7 +157,7 @@ func TestOrdersAtTheLimitsAreValid(t *testing.T) {
 func TestActiveMeasuresAreLimited(t *testing.T) {
 	s := newSet()
 	put := func(i int, limitedToHosts bool) error {
-		return s.Put(Measure{Target: Target{Kind: Block, Agent: fmt.Sprint(i)}, Expires: time.Now().Add(time.Hour), By: fmt.Sprint(i)}, limitedToHosts)
+		return s.Put(Measure{Kind: Block, Agent: fmt.Sprint(i), Expires: time.Now().Add(time.Hour), By: fmt.Sprint(i)}, limitedToHosts)
 	}
 	for i := range activeMax + 1 {
 		if err := put(i, true); (err == nil) != (i < activeMax/2) {
@@ -170,7 +170,7 @@ func TestActiveMeasuresAreLimited(t *testing.T) {
 	if err := put(0, true); err != nil {
 		t.Errorf("extending a measure at the limit: %v, want it accepted", err)
 	}
-	if err := s.Put(Measure{Target: Target{Kind: Block, Agent: "unknown"}}, false); err != ErrNotActive {
+	if err := s.Put(Measure{Kind: Block, Agent: "unknown"}, false); err != ErrNotActive {
 		t.Errorf("ending an unknown measure: got %v, want %v", err, ErrNotActive)
 	}
 }
@@ -185,7 +185,7 @@ func TestMeasureOfALaterReleaseIsIgnored(t *testing.T) {
 
 func TestDigestAndOrderDependOnlyOnActiveMeasures(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		long, short := Order{Target: Target{Kind: Bypass, Host: "a.test"}, For: "1h"}, Order{Target: Target{Kind: Bypass, Host: "b.test"}, For: "1m"}
+		long, short := Order{Kind: Bypass, Host: "a.test", For: "1h"}, Order{Kind: Bypass, Host: "b.test", For: "1m"}
 		a, b := newSet(), newSet()
 		a.order(t, long, short)
 		b.order(t, long)
@@ -203,7 +203,7 @@ func TestMaintenanceSaysWhenToRetry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for duration, want := range map[string]time.Duration{"1m": time.Minute, "1h": 5 * time.Minute} {
 			s := newSet()
-			s.order(t, Order{Target: Target{Kind: Maintenance, Host: "a.test"}, For: duration})
+			s.order(t, Order{Kind: Maintenance, Host: "a.test", For: duration})
 			r := request("GET a.test 192.0.2.1 x", new(route.Route))
 			if got := s.Apply(r).RetryAfter; got != want {
 				t.Errorf("maintenance for %s: retry after %v, want %v", duration, got, want)
@@ -217,7 +217,7 @@ func TestMaintenanceSaysWhenToRetry(t *testing.T) {
 
 func TestConfiguredBypassDoesNotBecomeTemporary(t *testing.T) {
 	s := newSet()
-	s.order(t, Order{Target: Target{Kind: Bypass, Host: "a.test"}, For: "1h"})
+	s.order(t, Order{Kind: Bypass, Host: "a.test", For: "1h"})
 	for _, configured := range []bool{false, true} {
 		rt := new(route.Route)
 		rt.Bypass = configured
@@ -230,7 +230,7 @@ func TestConfiguredBypassDoesNotBecomeTemporary(t *testing.T) {
 
 func TestOnlyTheStartOfAUserAgentIsMatched(t *testing.T) {
 	s := newSet()
-	s.order(t, Order{Target: Target{Kind: Block, Agent: "*Bot*"}, For: "1h"})
+	s.order(t, Order{Kind: Block, Agent: "*Bot*", For: "1h"})
 	for padding, want := range map[int]int{509: 403, 510: 0} {
 		if got := s.Apply(request("GET a.test 192.0.2.1 "+strings.Repeat("x", padding)+"Bot", new(route.Route))).Status; got != want {
 			t.Errorf("after %d bytes: status %d, want %d", padding, got, want)
@@ -241,7 +241,7 @@ func TestOnlyTheStartOfAUserAgentIsMatched(t *testing.T) {
 // Old and new nodes compare digests, and find a measure by its key. The values are what release 0.10 computes.
 func TestDigestAndKeyAreStable(t *testing.T) {
 	m := Measure{
-		Target:  Target{Kind: Block, Host: "a.test", Client: "192.0.2.0/24", Agent: "*Bot*"},
+		Kind: Block, Host: "a.test", Client: "192.0.2.0/24", Agent: "*Bot*",
 		Except:  "192.0.2.7",
 		Expires: time.Date(2000, 1, 2, 0, 0, 0, 0, time.UTC),
 		By:      "admin",

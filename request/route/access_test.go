@@ -24,7 +24,7 @@ func TestValidateAccess(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			var got []string
-			hosts := []Host{{Names: []string{"*"}, Policy: Policy{Origin: "o", Access: test.access}}}
+			hosts := []Host{{Names: []string{"*"}, Origin: "o", Access: test.access}}
 			ValidateHosts(hosts, nil, func(path, problem string) {
 				got = append(got, strings.Replace(path, "[0].access", "a", 1))
 				if problem == "" {

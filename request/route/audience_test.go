@@ -12,7 +12,7 @@ func TestRestrictionsHashTracksAccessSettings(t *testing.T) {
 		}
 		return table.Restrictions("*.example.com")
 	}
-	if got := restrictions(Host{Routes: []Path{{Path: "/a/*", Policy: Policy{Access: Access{Deny: []string{"192.0.2.1"}}}}}}); got != "" {
+	if got := restrictions(Host{Routes: []Path{{Path: "/a/*", Access: Access{Deny: []string{"192.0.2.1"}}}}}); got != "" {
 		t.Errorf("a public host has the restrictions %q", got)
 	}
 	if restrictions(Host{Policy: office}) != restrictions(Host{Policy: office, Routes: []Path{{Path: "/a/*"}}}) {
@@ -21,10 +21,10 @@ func TestRestrictionsHashTracksAccessSettings(t *testing.T) {
 	seen := map[string]bool{"": true}
 	for i, h := range []Host{
 		{Policy: office},
-		{Policy: Policy{Access: Access{Allow: []string{"192.0.2.0/25"}}}},
-		{Policy: Policy{Access: Access{Users: map[string]string{"a": "{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g="}}}},
-		{Policy: Policy{Access: Access{Users: map[string]string{"b": "{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g="}}}},
-		{Policy: office, Routes: []Path{{Path: "/a/*", Policy: Policy{Access: Access{Public: true}}}}},
+		{Access: Access{Allow: []string{"192.0.2.0/25"}}},
+		{Access: Access{Users: map[string]string{"a": "{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g="}}},
+		{Access: Access{Users: map[string]string{"b": "{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g="}}},
+		{Policy: office, Routes: []Path{{Path: "/a/*", Access: Access{Public: true}}}},
 		{Routes: []Path{{Path: "/a/*", Policy: office}}},
 		{Routes: []Path{{Path: "/b/*", Policy: office}}},
 		{Rules: []Rule{{Policy: office}}},

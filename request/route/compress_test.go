@@ -3,7 +3,7 @@ package route
 import "testing"
 
 func TestDefaultCompressionTypes(t *testing.T) {
-	r := routeOf(t, Host{Policy: Policy{Origin: "web"}})
+	r := routeOf(t, Host{Origin: "web"})
 	for contentType, want := range map[string]bool{
 		"application/graphql-response+json; charset=utf-8": true, "application/GEO+JSON": true, "application/dash+xml": true,
 		"application/x-mpegURL": true, "model/gltf+json": true, "image/vnd.microsoft.icon": true, "text/css": true,

@@ -33,7 +33,7 @@ func TestUnsafePoliciesAreRefused(t *testing.T) {
 
 func TestRewriteCannotLeaveItsPrefix(t *testing.T) {
 	host := simpleHost("web", "*")
-	host.Rules = []Rule{{When: whenPath("/img/*.jpg"), Policy: Policy{Rewrite: &Rewrite{To: "/public/{1}/full"}}}}
+	host.Rules = []Rule{{When: whenPath("/img/*.jpg"), Rewrite: &Rewrite{To: "/public/{1}/full"}}}
 	r, _ := newTable(t, host).Match("a", "/")
 	for target, want := range map[string]error{"/img/...jpg": ErrAmbiguous, "/img/%2e%2E.jpg": ErrAmbiguous, "/img/a...jpg?..": nil} {
 		if _, err := r.Apply(get(target)); err != want {

@@ -98,8 +98,8 @@ func TestDeliberateAccessToDerivedPaths(t *testing.T) {
 func TestRewriteCannotAssembleDotSegments(t *testing.T) {
 	host := simpleHost("web", "*")
 	host.Rules = []Rule{
-		{When: whenPath("/a/*-*"), Policy: Policy{Rewrite: &Rewrite{To: "/public/{1}{2}/a"}}},
-		{When: whenPath("/b/*"), Policy: Policy{Rewrite: &Rewrite{To: "/../beside/{1}"}}},
+		{When: whenPath("/a/*-*"), Rewrite: &Rewrite{To: "/public/{1}{2}/a"}},
+		{When: whenPath("/b/*"), Rewrite: &Rewrite{To: "/../beside/{1}"}},
 	}
 	expectOutcomes(t, "dots", newTable(t, host), map[string]string{"400": "/a/.-. /a/.%2-e", "open": "/a/b.-.c /b/c"})
 }

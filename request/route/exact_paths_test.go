@@ -125,7 +125,7 @@ func TestOtherRulesForExactPaths(t *testing.T) {
 func TestAllowedClientGetsThePathsBelow(t *testing.T) {
 	const office = "198.51.100.1"
 	host := simpleHost("web", "*")
-	host.Routes = []Path{{Path: "/admin", Policy: Policy{Access: Access{Allow: []string{office}}}}}
+	host.Routes = []Path{{Path: "/admin", Access: Access{Allow: []string{office}}}}
 	table, request := newTable(t, host), get("/admin/users")
 	if !isRefusedAsBelow(table, request) {
 		t.Error("another client is not told that the path is below a restriction")
@@ -140,7 +140,7 @@ func TestRewriteIntoAClosedFolderIsRefused(t *testing.T) {
 	host := simpleHost("web", "*")
 	host.Routes = []Path{
 		{Path: "/admin", Policy: loginPolicy},
-		{Path: "/en/*", Policy: Policy{Rewrite: &Rewrite{StripPrefix: "/en"}}},
+		{Path: "/en/*", Rewrite: &Rewrite{StripPrefix: "/en"}},
 	}
 	expectOutcomes(t, "rewrite", newTable(t, host), map[string]string{"400": "/en/admin/users", "open": "/en/a"})
 }

@@ -15,7 +15,7 @@ func TestReservedFieldsCannotBeChanged(t *testing.T) {
 			"add":    {Add: map[string]string{strings.ToUpper(name): "x"}},
 			"remove": {Remove: []string{name}},
 		} {
-			host := Host{Names: []string{"*"}, Policy: Policy{Origin: "o", Request: f, Response: f}}
+			host := Host{Names: []string{"*"}, Origin: "o", Request: f, Response: f}
 			problems := 0
 			ValidateHosts([]Host{host}, nil, func(path, problem string) {
 				problems++
@@ -31,9 +31,9 @@ func TestReservedFieldsCannotBeChanged(t *testing.T) {
 }
 
 func TestAddedFields(t *testing.T) {
-	host := Host{Names: []string{"*"}, Policy: Policy{Origin: "web",
-		Response: Fields{Add: map[string]string{"Link": "</a>", "X-A": "host"}, Set: map[string]string{"X-B": "host"}, Remove: []string{"X-C"}}}}
-	host.Routes = []Path{{Path: "/own", Policy: Policy{Response: Fields{Add: map[string]string{"X-a": "path", "X-B": "path", "X-C": "path"}}}}}
+	host := Host{Names: []string{"*"}, Origin: "web",
+		Response: Fields{Add: map[string]string{"Link": "</a>", "X-A": "host"}, Set: map[string]string{"X-B": "host"}, Remove: []string{"X-C"}}}
+	host.Routes = []Path{{Path: "/own", Response: Fields{Add: map[string]string{"X-a": "path", "X-B": "path", "X-C": "path"}}}}
 	r, err := newTable(t, host).Match("h", "/own")
 	if err != nil {
 		t.Fatal(err)

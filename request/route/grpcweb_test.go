@@ -13,7 +13,7 @@ func TestGRPCWebOrigins(t *testing.T) {
 		"https://app.test/": "write https://app.test,", "https://App.test:443": "write https://app.test,",
 	} {
 		web := &GRPCWeb{Allow: []string{origin}, Credentials: true}
-		if _, err := NewTable([]Host{{Names: []string{"*"}, Policy: Policy{Origin: "o", GRPCWeb: web}}}); !strings.Contains(fmt.Sprint(err), want) {
+		if _, err := NewTable([]Host{{Names: []string{"*"}, Origin: "o", GRPCWeb: web}}); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%q: %v, want %s", origin, err, want)
 		}
 	}

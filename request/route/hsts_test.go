@@ -22,7 +22,7 @@ func TestHSTS(t *testing.T) {
 		{HSTS{MaxAge: time.Hour, Subdomains: true, Preload: true}, "", ".hsts.preload: requires"},
 		{HSTS{MaxAge: year, Preload: true}, "", ".hsts.preload: requires"},
 	} {
-		table, err := NewTable([]Host{{Names: []string{"*"}, HSTS: test.in, Policy: Policy{Origin: "o"}}})
+		table, err := NewTable([]Host{{Names: []string{"*"}, HSTS: test.in, Origin: "o"}})
 		if test.problem != "" {
 			if err == nil || !strings.Contains(err.Error(), test.problem) {
 				t.Errorf("%+v: %v", test.in, err)
@@ -40,8 +40,8 @@ func TestHSTS(t *testing.T) {
 
 func TestClientCAByHostName(t *testing.T) {
 	table, err := NewTable([]Host{
-		{Names: []string{"staff.test", "*.staff.test"}, ClientCA: "ca.pem", Policy: Policy{Origin: "o"}, Routes: []Path{{Path: "/x/*", Policy: Policy{Origin: "p"}}}},
-		{Names: []string{"*"}, Policy: Policy{Origin: "o"}},
+		{Names: []string{"staff.test", "*.staff.test"}, ClientCA: "ca.pem", Origin: "o", Routes: []Path{{Path: "/x/*", Origin: "p"}}},
+		{Names: []string{"*"}, Origin: "o"},
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -7,8 +7,8 @@ import (
 )
 
 func hostWithImages(own *Images, ofPath *Images) []Host {
-	path := Path{Path: "/x/*", Policy: Policy{Cache: Cache{Images: ofPath}}}
-	return []Host{{Names: []string{"a.test"}, Policy: Policy{Origin: "o", Cache: Cache{Images: own}}, Routes: []Path{path}}}
+	path := Path{Path: "/x/*", Cache: Cache{Images: ofPath}}
+	return []Host{{Names: []string{"a.test"}, Origin: "o", Cache: Cache{Images: own}, Routes: []Path{path}}}
 }
 
 func TestOnlySwitchingWidthsChangesKeys(t *testing.T) {
@@ -55,7 +55,7 @@ func TestOnlySwitchingWidthsChangesKeys(t *testing.T) {
 
 func TestInvalidImages(t *testing.T) {
 	inRule := hostWithImages(nil, nil)
-	inRule[0].Rules = []Rule{{Policy: Policy{Cache: Cache{Images: &Images{}}}}}
+	inRule[0].Rules = []Rule{{Cache: Cache{Images: &Images{}}}}
 	for want, hosts := range map[string][]Host{
 		`"avif" is not a supported image format`: hostWithImages(&Images{Formats: []string{"avif"}}, nil),
 		"0 is out of range: use 1 to 16383":      hostWithImages(nil, &Images{Widths: []int{320, 0}}),

@@ -86,7 +86,7 @@ func TestEveryConditionIsInTheCacheKey(t *testing.T) {
 	inURL := []string{"path", "scheme"}
 	forEachSetting(func(key string, only *Conditions) {
 		for _, when := range []When{{Conditions: *only}, {Not: *only}} {
-			host := Host{Rules: []Rule{{When: when, Policy: Policy{Origin: "other"}}}}
+			host := Host{Rules: []Rule{{When: when, Origin: "other"}}}
 			got := compileRules(&host, newShared(nil)).list[0].cacheKeyPart != ""
 			if want := !slices.Contains(inURL, key); got != want {
 				t.Errorf("when.%s is in the cache key: %v, want %v; see When.text and testsMoreThanURL", key, got, want)

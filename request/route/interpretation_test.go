@@ -28,7 +28,7 @@ func TestEscapedSlashUsesStricterInterpretation(t *testing.T) {
 		{"/npm/*", strip("/npm", Policy{})}, {"/npm/@acme/*", strip("/npm", loginPolicy)}, {"/app/*", strip("/app", loginPolicy)},
 	}
 	host.Rules = []Rule{
-		{When: whenPath("/projects/*/keys"), Policy: loginPolicy}, {When: whenPath("/projects/open/*"), Policy: Policy{BodyBytes: 1}},
+		{When: whenPath("/projects/*/keys"), Policy: loginPolicy}, {When: whenPath("/projects/open/*"), BodyBytes: 1},
 		{When: whenPath("/team/shared/*"), Policy: publicPolicy},
 	}
 	table := newTable(t, host)

@@ -16,10 +16,10 @@ func hostsSharingRoutes(hostCount, routeCount int) (hosts []Host) {
 	for i := range routeCount {
 		routes = append(routes, Path{Path: fmt.Sprintf("/%d/*", i)})
 	}
-	rules := []Rule{{Policy: Policy{BodyBytes: 1}}}
+	rules := []Rule{{BodyBytes: 1}}
 	for i := range hostCount {
 		name := fmt.Sprintf("h%d.test", i)
-		hosts = append(hosts, Host{Names: []string{name}, Policy: Policy{Origin: name}, Routes: routes, Rules: rules})
+		hosts = append(hosts, Host{Names: []string{name}, Origin: name, Routes: routes, Rules: rules})
 	}
 	return hosts
 }

@@ -1,6 +1,7 @@
 package route
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -113,10 +114,8 @@ func (r *Route) lifetime(status int, contentType string) *lifetime {
 }
 
 func (l *lifetime) hasStatus(status int) bool {
-	for _, code := range l.statusCodes {
-		if code == status {
-			return true
-		}
+	if slices.Contains(l.statusCodes, status) {
+		return true
 	}
 	if l.ttl > 0 && RefusesOneVisitor(status) {
 		return false

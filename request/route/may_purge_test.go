@@ -10,7 +10,7 @@ func TestMayPurgeCoversHostsRoutesAndRules(t *testing.T) {
 	table, err := NewTable([]Host{
 		{Names: []string{"a.test"}, Policy: from("192.0.2.0/30")},
 		{
-			Names: []string{"b.test"}, Policy: Policy{Origin: "o"},
+			Names: []string{"b.test"}, Origin: "o",
 			Routes: []Path{{Path: "/news/*", Policy: from("192.0.2.10")}},
 			Rules:  []Rule{{When: When{Conditions: Conditions{Methods: []string{"GET"}}}, Policy: from("2001:db8::/32")}},
 		},

@@ -46,14 +46,12 @@ func TestRemoves(t *testing.T) {
 
 func TestWarnHosts(t *testing.T) {
 	hosts := []Host{{
-		Names: []string{"*"},
-		Policy: Policy{
-			Origin:   "web",
-			Access:   Access{Deny: []string{"0.0.0.0", "192.0.2.1", "::"}},
-			Cache:    Cache{Targets: []string{"X-*"}, Key: Key{Cookies: []string{"a*"}}},
-			Request:  Fields{Set: map[string]string{"X-Client": "{client}", "X-Host": "{host} and {rest}", "X-Json": `{"a": 1}`}},
-			Response: Fields{Remove: []string{"x-*"}, Add: map[string]string{"X-Who": "$remote_addr", "X-Whom": "{client}"}},
-		},
+		Names:     []string{"*"},
+		Origin:    "web",
+		Access:    Access{Deny: []string{"0.0.0.0", "192.0.2.1", "::"}},
+		Cache:     Cache{Targets: []string{"X-*"}, Key: Key{Cookies: []string{"a*"}}},
+		Request:   Fields{Set: map[string]string{"X-Client": "{client}", "X-Host": "{host} and {rest}", "X-Json": `{"a": 1}`}},
+		Response:  Fields{Remove: []string{"x-*"}, Add: map[string]string{"X-Who": "$remote_addr", "X-Whom": "{client}"}},
 		Redirects: []Redirect{{Path: "/old/", To: "/new"}},
 		Routes:    []Path{{Path: "/api/"}, {Path: "/both/"}, {Path: "/both/*"}, {Path: "/"}, {Path: "/a"}},
 	}}

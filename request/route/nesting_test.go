@@ -16,8 +16,8 @@ func TestInnerRoutesInheritCredentials(t *testing.T) {
 		{Path: "/team/*", Policy: ask("team")},
 		{Path: "/*", Policy: ask("site")},
 		{Path: "/team/board/*", Policy: ask("board")}, {Path: "/team/board/a"},
-		{Path: "/team/links/*", Policy: Policy{Access: Access{Signed: &Signed{Secrets: []string{"k"}}}}}, {Path: "/team/links/a"},
-		{Path: "/team/css/*", Policy: Policy{Access: Access{Public: true}}}, {Path: "/team/css/a"},
+		{Path: "/team/links/*", Access: Access{Signed: &Signed{Secrets: []string{"k"}}}}, {Path: "/team/links/a"},
+		{Path: "/team/css/*", Access: Access{Public: true}}, {Path: "/team/css/a"},
 	}
 	table := newTable(t, host)
 	for path, want := range map[string]string{

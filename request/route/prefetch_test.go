@@ -7,7 +7,7 @@ import (
 
 func TestUnknownPrefetchModeIsRefused(t *testing.T) {
 	h := simpleHost("web", "*")
-	h.Routes = []Path{{Path: "/a", Policy: Policy{Cache: Cache{Prefetch: "true"}}}}
+	h.Routes = []Path{{Path: "/a", Cache: Cache{Prefetch: "true"}}}
 	_, err := NewTable([]Host{h})
 	if err == nil || !strings.Contains(err.Error(), `routes[0].cache.prefetch: "true" is not a valid prefetch mode`) {
 		t.Errorf("got %v", err)
@@ -16,7 +16,7 @@ func TestUnknownPrefetchModeIsRefused(t *testing.T) {
 
 func TestPrefetchRuleDoesNotSplitTheCacheKey(t *testing.T) {
 	h := simpleHost("web", "*")
-	h.Rules = []Rule{{When: When{Conditions: Conditions{Methods: []string{"GET"}}}, Policy: Policy{Cache: Cache{Prefetch: PrefetchOnHover}}}}
+	h.Rules = []Rule{{When: When{Conditions: Conditions{Methods: []string{"GET"}}}, Cache: Cache{Prefetch: PrefetchOnHover}}}
 	matched, err := newTable(t, h).Match("h", "/")
 	if err != nil {
 		t.Fatal(err)

@@ -22,7 +22,7 @@ func routeOf(t testing.TB, host Host) *Route {
 
 func TestAllows(t *testing.T) {
 	open := routeOf(t, Host{})
-	narrow := routeOf(t, Host{Policy: Policy{Methods: []string{"GET", "PROPFIND"}}})
+	narrow := routeOf(t, Host{Methods: []string{"GET", "PROPFIND"}})
 	for method, want := range map[string][2]bool{
 		"GET": {true, true}, "HEAD": {true, true}, "POST": {true, false}, "PROPFIND": {true, true}, "PURGE": {false, false}, "get": {true, false},
 		"CONNECT": {false, false}, "TRACE": {false, false},
@@ -42,8 +42,8 @@ func TestAllows(t *testing.T) {
 // PURGE has its own setting, which a route inherits and may turn off.
 func TestPurgeMethodIsAllowed(t *testing.T) {
 	on, off := true, false
-	table := newTable(t, Host{Policy: Policy{Origin: "web", Methods: []string{"GET"}, Purge: &on}, Names: []string{"h"}, Routes: []Path{
-		{Path: "/more/*"}, {Path: "/never/*", Policy: Policy{Purge: &off}},
+	table := newTable(t, Host{Origin: "web", Methods: []string{"GET"}, Purge: &on, Names: []string{"h"}, Routes: []Path{
+		{Path: "/more/*"}, {Path: "/never/*", Purge: &off},
 	}})
 	for target, want := range map[string]string{"/": "GET, HEAD, PURGE", "/more/x": "GET, HEAD, PURGE", "/never/x": "GET, HEAD"} {
 		r, err := table.Match("h", target)
@@ -59,9 +59,9 @@ func TestPurgeMethodIsAllowed(t *testing.T) {
 // A route inherits idempotency_key from its host and may override it.
 func TestIdempotencyKeyIsTrusted(t *testing.T) {
 	on, off := true, false
-	table := newTable(t, Host{Policy: Policy{Origin: "web", IdempotencyKey: &on}, Names: []string{"h"}, Routes: []Path{
-		{Path: "/more/*"}, {Path: "/never/*", Policy: Policy{IdempotencyKey: &off}},
-	}}, Host{Policy: Policy{Origin: "web"}, Names: []string{"other"}})
+	table := newTable(t, Host{Origin: "web", IdempotencyKey: &on, Names: []string{"h"}, Routes: []Path{
+		{Path: "/more/*"}, {Path: "/never/*", IdempotencyKey: &off},
+	}}, Host{Origin: "web", Names: []string{"other"}})
 	for url, want := range map[string]bool{"h/": true, "h/more/x": true, "h/never/x": false, "other/": false} {
 		host, _, _ := strings.Cut(url, "/")
 		if r, err := table.Match(host, url[len(host):]); err != nil || r.IdempotencyKey != want {
@@ -88,7 +88,7 @@ func TestTarget(t *testing.T) {
 		{"/app", "/v2", "*", "*"},
 	}
 	for _, test := range tests {
-		r := routeOf(t, Host{Policy: Policy{Rewrite: &Rewrite{StripPrefix: test.strip, AddPrefix: test.add}}})
+		r := routeOf(t, Host{Rewrite: &Rewrite{StripPrefix: test.strip, AddPrefix: test.add}})
 		if got := r.Target(test.raw); got != test.want {
 			t.Errorf("strip %q, add %q: Target(%q) = %q, want %q", test.strip, test.add, test.raw, got, test.want)
 		}
@@ -96,12 +96,12 @@ func TestTarget(t *testing.T) {
 }
 
 func TestLifetime(t *testing.T) {
-	r := routeOf(t, Host{Policy: Policy{Cache: Cache{Freshness: []Freshness{
+	r := routeOf(t, Host{Cache: Cache{Freshness: []Freshness{
 		{Status: []string{"404", "410"}, Lifetime: time.Minute},
 		{Status: []string{"5xx"}, Force: true},
 		{Types: []string{"image/*", "Text/CSS"}, Lifetime: time.Hour, Force: true},
 		{Status: []string{"200", "3XX"}, Lifetime: time.Second},
-	}}}})
+	}}})
 	tests := []struct {
 		status      int
 		contentType string
@@ -177,7 +177,7 @@ func TestRedirect(t *testing.T) {
 }
 
 func queryRoute(t testing.TB, q Query) *Route {
-	return routeOf(t, Host{Policy: Policy{Cache: Cache{Key: Key{Query: q}}}})
+	return routeOf(t, Host{Cache: Cache{Key: Key{Query: q}}})
 }
 
 func TestAppendQuery(t *testing.T) {
@@ -194,15 +194,15 @@ func TestAppendQuery(t *testing.T) {
 		{"deny", Query{Deny: []string{"utm_*", "gclid"}}, "utm_source=x&a=1&gclid=2&gclidx=3&UTM_x=4", "a=1&gclidx=3&UTM_x=4"},
 		{"deny sees through escapes", Query{Deny: []string{"utm_*"}}, "%75tm_a=1&b", "b"},
 		{"deny after allow", Query{Allow: &[]string{"*"}, Deny: []string{"x"}}, "x=1&y=2", "y=2"},
-		{"sort", Query{Sort: pointer(true)}, "b=2&a=1&b=1&a", "a=1&a&b=2&b=1"},
-		{"sort keeps spellings of a name in order", Query{Sort: pointer(true)}, "id=2&a&%69d=1", "a&id=2&%69d=1"},
-		{"sort is by byte", Query{Sort: pointer(true)}, "ab&a&%ff&B", "B&a&ab&%ff"},
-		{"semicolons may part parameters", Query{Allow: &[]string{"a"}, Sort: pointer(true)}, "x=1;a=evil", "x=1;a=evil"},
-		{"empty parameters", Query{Sort: pointer(true)}, "b&&a", "&a&b"},
-		{"empty", Query{Sort: pointer(true)}, "", ""},
-		{"at the bound", Query{Sort: pointer(true)}, many, "a=1&" + strings.TrimSuffix(strings.Repeat("b=1&", 127), "&")},
+		{"sort", Query{Sort: new(true)}, "b=2&a=1&b=1&a", "a=1&a&b=2&b=1"},
+		{"sort keeps spellings of a name in order", Query{Sort: new(true)}, "id=2&a&%69d=1", "a&id=2&%69d=1"},
+		{"sort is by byte", Query{Sort: new(true)}, "ab&a&%ff&B", "B&a&ab&%ff"},
+		{"semicolons may part parameters", Query{Allow: &[]string{"a"}, Sort: new(true)}, "x=1;a=evil", "x=1;a=evil"},
+		{"empty parameters", Query{Sort: new(true)}, "b&&a", "&a&b"},
+		{"empty", Query{Sort: new(true)}, "", ""},
+		{"at the bound", Query{Sort: new(true)}, many, "a=1&" + strings.TrimSuffix(strings.Repeat("b=1&", 127), "&")},
 		{"over the bound of bytes", Query{Deny: []string{"a"}}, "a=" + strings.Repeat("x", queryBytesMax), "a=" + strings.Repeat("x", queryBytesMax)},
-		{"over the bound", Query{Sort: pointer(true)}, "c&" + many, "c&" + many},
+		{"over the bound", Query{Sort: new(true)}, "c&" + many, "c&" + many},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
@@ -217,7 +217,7 @@ func FuzzAppendQuery(f *testing.F) {
 	f.Add("b=2&a=1&utm_x=3&%69d=4&id=5")
 	f.Add("a;b&c=&=d&&")
 	f.Add("%&%7&%zz=1&+=2")
-	r := queryRoute(f, Query{Allow: &[]string{"id", "a*", "b"}, Deny: []string{"ab*"}, Sort: pointer(true)})
+	r := queryRoute(f, Query{Allow: &[]string{"id", "a*", "b"}, Deny: []string{"ab*"}, Sort: new(true)})
 	dst := make([]byte, 0, 1<<20)
 	f.Fuzz(func(t *testing.T, query string) {
 		once := string(r.AppendQuery(dst, query))
@@ -261,7 +261,7 @@ func BenchmarkAppendQuery(b *testing.B) {
 	for i := range 100 {
 		many = append(many, fmt.Sprintf("p%d=%d", i*37%100, i))
 	}
-	r := queryRoute(b, Query{Deny: []string{"utm_*", "gclid", "fbclid"}, Sort: pointer(true)})
+	r := queryRoute(b, Query{Deny: []string{"utm_*", "gclid", "fbclid"}, Sort: new(true)})
 	dst := make([]byte, 0, 4096)
 	for _, test := range []struct{ name, query string }{
 		{"none", ""}, {"usual", "v=12345&utm_source=news&a=1"}, {"hundred", strings.Join(many, "&")},

@@ -26,7 +26,7 @@ func TestSharedPasswordFileKeepsHostsApart(t *testing.T) {
 	var hosts []Host
 	for name, users := range own {
 		access := Access{Users: users, UsersFile: file}
-		hosts = append(hosts, Host{Names: []string{name}, Policy: Policy{Origin: "o", Access: access}})
+		hosts = append(hosts, Host{Names: []string{name}, Origin: "o", Access: access})
 	}
 	wantLogins := func(content string, want map[string]string) {
 		t.Helper()
@@ -57,7 +57,7 @@ func TestSharedPasswordFileKeepsHostsApart(t *testing.T) {
 // Allocations measure the work, because they do not depend on the machine's load.
 func TestLoadingIsLinearInNamesAndRoutes(t *testing.T) {
 	work := func(size int) float64 {
-		h := Host{Policy: Policy{Origin: "o"}}
+		h := Host{Origin: "o"}
 		for i := range size {
 			h.Names = append(h.Names, fmt.Sprintf("n%d.test", i))
 			h.Routes = append(h.Routes, Path{Path: fmt.Sprintf("/%d/*", i)})

@@ -9,12 +9,12 @@ import (
 func TestSharingDigestsAreStable(t *testing.T) {
 	bypass := Policy{Cache: Cache{Bypass: new(true)}}
 	h := Host{
-		Policy: Policy{Cache: Cache{Key: Key{Cookies: []string{"b", "a"}}}},
-		Routes: []Path{{Path: "/a", Policy: Policy{Cache: Cache{Key: Key{Only: new(true)}}}}},
+		Cache:  Cache{Key: Key{Cookies: []string{"b", "a"}}},
+		Routes: []Path{{Path: "/a", Cache: Cache{Key: Key{Only: new(true)}}}},
 		Rules: []Rule{
 			{When: When{Conditions: Conditions{Cookies: []string{"session"}, Path: []string{"/b"}}}, Policy: bypass},
 			{When: When{Conditions: Conditions{Headers: []string{"Authorization"}}}, Policy: bypass},
-			{Policy: Policy{Cache: Cache{Key: Key{Only: new(false)}}}},
+			{Cache: Cache{Key: Key{Only: new(false)}}},
 		},
 	}
 	const want = `{"Routes":{"/*":{"Digest":1838130379975834558},"/a":{"Digest":12664803161807970179}},` +

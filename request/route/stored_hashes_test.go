@@ -17,13 +17,13 @@ var everyCondition = Conditions{
 
 // If an upgrade changes this hash, a node that reaches no majority refuses its restricted sites.
 func TestRestrictionsHashIsStable(t *testing.T) {
-	host := Host{ClientCA: "ca.pem"}
-	host.Access = Access{Allow: []string{"192.0.2.0/24"}, Users: map[string]string{"bob": "hash"}, Realm: "team"}
-	host.Routes = []Path{{"/links/*", Policy{Access: Access{Signed: &Signed{Secrets: []string{"k"}}}}}}
-	host.Rules = []Rule{
-		{When: When{Conditions: everyCondition}, Policy: loginPolicy},
-		{When: When{Not: everyCondition}, Policy: Policy{Access: Access{Signed: &Signed{Prefix: "/token"}}}},
-	}
+	host := Host{ClientCA: "ca.pem",
+		Access: Access{Allow: []string{"192.0.2.0/24"}, Users: map[string]string{"bob": "hash"}, Realm: "team"},
+		Routes: []Path{{"/links/*", Policy{Access: Access{Signed: &Signed{Secrets: []string{"k"}}}}}},
+		Rules: []Rule{
+			{When: When{Conditions: everyCondition}, Policy: loginPolicy},
+			{When: When{Not: everyCondition}, Access: Access{Signed: &Signed{Prefix: "/token"}}},
+		}}
 	const want = "5970dde48b532e7c1b9aa8c696d420c18deae17ccd8639667dee807a5aa97907"
 	if got := hashRestrictions(&host); got != want {
 		t.Errorf("the hash is %s, want %s: %s", got, want, keepStoredValues)
@@ -47,7 +47,7 @@ func TestAccessKeyIsStable(t *testing.T) {
 func TestRulesKeyIsStable(t *testing.T) {
 	host := simpleHost("web", "*")
 	when := When{Conditions: everyCondition, Not: Conditions{Ports: []int{80}}}
-	host.Rules = []Rule{{When: when, Policy: Policy{Origin: "other"}}}
+	host.Rules = []Rule{{When: when, Origin: "other"}}
 	request := get("/a?q", "x-a", "1", "cookie", "c=1")
 	const want = "48cb4691d97b2009"
 	if got := apply(t, newTable(t, host), request).RulesKey; got != want {

@@ -24,11 +24,11 @@ func newTable(t testing.TB, hosts ...Host) *Table {
 }
 
 func simpleHost(origin string, names ...string) Host {
-	return Host{Names: names, Policy: Policy{Origin: origin}}
+	return Host{Names: names, Origin: origin}
 }
 
 func path(pattern, origin string) Path {
-	return Path{Path: pattern, Policy: Policy{Origin: origin}}
+	return Path{Path: pattern, Origin: origin}
 }
 
 func TestMatchHost(t *testing.T) {
@@ -162,37 +162,36 @@ func TestMatchWithoutOrigin(t *testing.T) {
 	}
 }
 
-func pointer[T any](v T) *T { return &v }
+//go:fix inline
+func pointer[T any](v T) *T { return new(v) }
 
 func TestInheritance(t *testing.T) {
-	host := Host{Names: []string{"*"}, Policy: Policy{
+	host := Host{Names: []string{"*"},
 		Origin: "web", Methods: []string{"GET"},
 		Rewrite:  &Rewrite{AddPrefix: "/site/"},
 		Request:  Fields{Set: map[string]string{"X-A": "host", "x-b": "host"}, Remove: []string{"X-Gone", "X-C"}},
 		Response: Fields{Remove: []string{"Server"}},
 		Cache: Cache{
-			Key: Key{Query: Query{Deny: []string{"utm_*"}, Sort: pointer(true)}, Headers: []string{"X-Tenant", "Accept-Language", "x-tenant"},
-				Cookies: []string{"b", "A", "b"}, Only: pointer(true)},
-			Targets: []string{"Mine-Cache-Control"}, Vary: map[string][]string{"Accept-Language": {"de", "en"}}, StatusKey: pointer(true),
+			Key: Key{Query: Query{Deny: []string{"utm_*"}, Sort: new(true)}, Headers: []string{"X-Tenant", "Accept-Language", "x-tenant"},
+				Cookies: []string{"b", "A", "b"}, Only: new(true)},
+			Targets: []string{"Mine-Cache-Control"}, Vary: map[string][]string{"Accept-Language": {"de", "en"}}, StatusKey: new(true),
 			Prefetch:             PrefetchOnHover,
 			Freshness:            []Freshness{{Lifetime: time.Minute}},
 			StaleWhileRevalidate: pointer(time.Second), StaleIfError: pointer(time.Hour), MaxBytes: unit.MiB,
-			Compress: Compress{Codings: []string{"zstd", "br"}, Types: []string{"Text/*"}, MinBytes: pointer(5 * unit.KiB), Passing: pointer(true)},
-		},
-	}}
+			Compress: Compress{Codings: []string{"zstd", "br"}, Types: []string{"Text/*"}, MinBytes: pointer(5 * unit.KiB), Passing: new(true)},
+		}}
 	host.Routes = []Path{
 		{Path: "/same"},
-		{Path: "/own", Policy: Policy{
+		{Path: "/own",
 			Origin: "api", Methods: []string{"POST"}, Rewrite: &Rewrite{},
 			Request: Fields{Set: map[string]string{"x-a": "path", "x-c": "path"}, Remove: []string{"X-B"}},
 			Cache: Cache{
-				Bypass: pointer(true), Key: Key{Query: Query{Allow: &[]string{}, Deny: []string{}, Sort: pointer(false)}, Headers: []string{}, Cookies: []string{}, Only: pointer(false), Host: pointer(false)},
+				Bypass: new(true), Key: Key{Query: Query{Allow: &[]string{}, Deny: []string{}, Sort: new(false)}, Headers: []string{}, Cookies: []string{}, Only: new(false), Host: new(false)},
 				Freshness: []Freshness{}, StaleWhileRevalidate: pointer(time.Duration(0)), StaleIfError: pointer(time.Duration(0)),
-				MaxBytes: unit.GiB, RequestDirectives: pointer(true),
-				Targets: []string{}, Vary: map[string][]string{}, StatusKey: pointer(false), Prefetch: PrefetchOff,
-				Compress: Compress{Codings: []string{}, MinBytes: pointer(unit.Bytes(0)), Passing: pointer(false)},
-			},
-		}},
+				MaxBytes: unit.GiB, RequestDirectives: new(true),
+				Targets: []string{}, Vary: map[string][]string{}, StatusKey: new(false), Prefetch: PrefetchOff,
+				Compress: Compress{Codings: []string{}, MinBytes: pointer(unit.Bytes(0)), Passing: new(false)},
+			}},
 	}
 	table := newTable(t, host)
 	if r, _ := table.Match("a", "/a"); r.Target("/a") != "/site/a" {
@@ -202,8 +201,8 @@ func TestInheritance(t *testing.T) {
 		Host: "*", Pattern: "/*", SharesKeys: true, Origin: "web", Methods: []string{"GET", "HEAD"},
 		Request:  Fields{Set: map[string]string{"x-a": "host", "x-b": "host"}, Remove: []string{"x-c", "x-gone"}},
 		Response: Fields{Remove: []string{"server"}},
-		Key: Key{Query: Query{Deny: []string{"utm_*"}, Sort: pointer(true)}, Headers: []string{"accept-language", "x-tenant"},
-			Cookies: []string{"A", "b"}, Only: pointer(true), Host: pointer(true)},
+		Key: Key{Query: Query{Deny: []string{"utm_*"}, Sort: new(true)}, Headers: []string{"accept-language", "x-tenant"},
+			Cookies: []string{"A", "b"}, Only: new(true), Host: new(true)},
 		Freshness: []Freshness{{Status: []string{"200"}, Lifetime: time.Minute}}, StaleWhileRevalidate: time.Second, StaleIfError: time.Hour, MaxBytes: 1 << 20,
 		Targets: []string{"mine-cache-control"}, Vary: map[string][]string{"accept-language": {"de", "en"}}, StatusKey: true,
 		Codings: 1<<0 | 1<<2, CompressBytesMin: 5 << 10, CompressUncached: true,
@@ -223,7 +222,7 @@ func TestInheritance(t *testing.T) {
 		Host: "*", Pattern: "/own", SharesKeys: true, Origin: "api", Methods: []string{"POST"},
 		Request:  Fields{Set: map[string]string{"x-a": "path", "x-c": "path"}, Remove: []string{"x-b", "x-gone"}},
 		Response: Fields{Remove: []string{"server"}},
-		Bypass:   true, Key: Key{Query: Query{Allow: &[]string{}, Sort: pointer(false)}, Only: pointer(false), Host: pointer(false)}, MaxBytes: 1 << 30, RequestDirectives: true,
+		Bypass:   true, Key: Key{Query: Query{Allow: &[]string{}, Sort: new(false)}, Only: new(false), Host: new(false)}, MaxBytes: 1 << 30, RequestDirectives: true,
 		Prefetch: PrefetchOff, HostPrefetch: PrefetchOnHover,
 	}
 	changed, _ := table.Match("h", "/own")
@@ -249,7 +248,7 @@ func TestDefaults(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := &Route{Host: "*", Pattern: "/*", Origin: "web", Key: Key{Host: pointer(true), Only: pointer(false), Query: Query{Sort: pointer(false)}}, MaxBytes: 1 << 30,
+	want := &Route{Host: "*", Pattern: "/*", Origin: "web", Key: Key{Host: new(true), Only: new(false), Query: Query{Sort: new(false)}}, MaxBytes: 1 << 30,
 		Targets: []string{"surrogate-control", "cdn-cache-control"}, Codings: 7, CompressBytesMin: 1 << 10, Prefetch: PrefetchOff}
 	if diff := cmp.Diff(want, r, cmpopts.IgnoreUnexported(Route{}), cmpopts.EquateEmpty()); diff != "" {
 		t.Error(diff)

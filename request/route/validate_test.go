@@ -27,19 +27,17 @@ func problemsOf(hosts []Host) []string {
 func TestValidateReportsEverything(t *testing.T) {
 	hosts := []Host{
 		{
-			Names: []string{"a.example", "A.example", "https://x", "x.example:80", "x.example.", "a.*.example", "caf\u00e9.example", "a..b", "a b", "[::1]"},
-			Policy: Policy{
-				Origin: "wbe", Methods: []string{"get", "CONNECT", "a b", "PURGE"},
-				Rewrite: &Rewrite{StripPrefix: "app", AddPrefix: "//evil"},
-				Request: Fields{Set: map[string]string{"Host": "x", "a b": "x", "X-Line": "a\r\nb", "x-line": "y"}, Remove: []string{"Transfer-Encoding", "Range"}},
-				Cache: Cache{
-					Freshness:            []Freshness{{Status: []string{"20x", "199", "404"}, Types: []string{"image", "*/*", "a/b;c"}, Lifetime: -1}},
-					StaleWhileRevalidate: pointer(-time.Second), StaleIfError: pointer(1 << 62 * time.Nanosecond),
-					Key:      Key{Headers: []string{"Cookie", "a:b"}, Cookies: []string{"a=b"}, Query: Query{Allow: &[]string{"", "a*b"}, Deny: []string{"a&b"}}},
-					Targets:  []string{"a b", "cache-control"},
-					Vary:     map[string][]string{"Accept-Encoding": {"br"}, "Range": {"x"}, "Accept-Language": {"en", "de;q=1", ""}, "Accept": {}},
-					Compress: Compress{Codings: []string{"br", "deflate"}, Types: []string{"text"}, MinBytes: pointer(unit.Bytes(-1))},
-				},
+			Names:  []string{"a.example", "A.example", "https://x", "x.example:80", "x.example.", "a.*.example", "caf\u00e9.example", "a..b", "a b", "[::1]"},
+			Origin: "wbe", Methods: []string{"get", "CONNECT", "a b", "PURGE"},
+			Rewrite: &Rewrite{StripPrefix: "app", AddPrefix: "//evil"},
+			Request: Fields{Set: map[string]string{"Host": "x", "a b": "x", "X-Line": "a\r\nb", "x-line": "y"}, Remove: []string{"Transfer-Encoding", "Range"}},
+			Cache: Cache{
+				Freshness:            []Freshness{{Status: []string{"20x", "199", "404"}, Types: []string{"image", "*/*", "a/b;c"}, Lifetime: -1}},
+				StaleWhileRevalidate: pointer(-time.Second), StaleIfError: pointer(1 << 62 * time.Nanosecond),
+				Key:      Key{Headers: []string{"Cookie", "a:b"}, Cookies: []string{"a=b"}, Query: Query{Allow: &[]string{"", "a*b"}, Deny: []string{"a&b"}}},
+				Targets:  []string{"a b", "cache-control"},
+				Vary:     map[string][]string{"Accept-Encoding": {"br"}, "Range": {"x"}, "Accept-Language": {"en", "de;q=1", ""}, "Accept": {}},
+				Compress: Compress{Codings: []string{"br", "deflate"}, Types: []string{"text"}, MinBytes: pointer(unit.Bytes(-1))},
 			},
 			Redirects: []Redirect{
 				{}, {Scheme: "ftp", Path: "x", To: "{nope}", Status: 200}, {To: "https://a.example{rest}"}, {To: "ftp://x"},
@@ -47,7 +45,7 @@ func TestValidateReportsEverything(t *testing.T) {
 			},
 			Routes: []Path{
 				{}, {Path: "x"}, {Path: "/a?b"}, {Path: "/a*"}, {Path: "/a//../b/*"}, {Path: "/%7ea"}, {Path: "/a//*"},
-				{Path: "/ok", Policy: Policy{Methods: []string{}, Response: Fields{Remove: []string{"Content-Length", "Age"}}}}, {Path: "/ok"}, {Path: "/a/.*"},
+				{Path: "/ok", Methods: []string{}, Response: Fields{Remove: []string{"Content-Length", "Age"}}}, {Path: "/ok"}, {Path: "/a/.*"},
 			},
 		},
 		{Names: []string{"a.example"}},
@@ -137,12 +135,10 @@ func TestValidateReportsEverything(t *testing.T) {
 
 func TestValidateAccepts(t *testing.T) {
 	hosts := []Host{{
-		Names: []string{"www.example.com", "*.example.com", "*", "[2001:db8::1]", "127.0.0.1", "localhost", "_x.example"},
-		Policy: Policy{
-			Origin: "web", Methods: []string{"GET", "PROPFIND", "M-SEARCH"}, Rewrite: &Rewrite{StripPrefix: "/", AddPrefix: "/v%20/"},
-			Request:  Fields{Set: map[string]string{"X-Forwarded-Proto": "https", "Authorization": "Basic \u00fc", "X-Empty": ""}},
-			Response: Fields{Set: map[string]string{"Strict-Transport-Security": "max-age=1"}, Remove: []string{"Server", "Set-Cookie"}},
-		},
+		Names:  []string{"www.example.com", "*.example.com", "*", "[2001:db8::1]", "127.0.0.1", "localhost", "_x.example"},
+		Origin: "web", Methods: []string{"GET", "PROPFIND", "M-SEARCH"}, Rewrite: &Rewrite{StripPrefix: "/", AddPrefix: "/v%20/"},
+		Request:   Fields{Set: map[string]string{"X-Forwarded-Proto": "https", "Authorization": "Basic \u00fc", "X-Empty": ""}},
+		Response:  Fields{Set: map[string]string{"Strict-Transport-Security": "max-age=1"}, Remove: []string{"Server", "Set-Cookie"}},
 		Redirects: []Redirect{{To: "https://{host}:8443{target}"}, {Path: "/*", To: "{path}?x"}, {To: "http://www.{host}/{rest}"}, {To: "https://a.example"}},
 		Routes:    []Path{path("/*", "web"), path("/", "web"), path("/a/", "web"), path("/a", "web"), path("/a/*", "web"), path("/caf%C3%A9/*", "")},
 	}}
@@ -169,7 +165,7 @@ func TestValidateBounds(t *testing.T) {
 	host.Request.Set = fields
 	host.Cache.Freshness = make([]Freshness, rulesMax+1)
 	keys := simpleHost("web", "k")
-	keys.Cache.Key = Key{Headers: many(keyPartsMax + 1), Cookies: many(keyPartsMax + 1), Query: Query{Allow: pointer(many(parameterMax + 1)), Deny: many(parameterMax + 1)}}
+	keys.Cache.Key = Key{Headers: many(keyPartsMax + 1), Cookies: many(keyPartsMax + 1), Query: Query{Allow: new(many(parameterMax + 1)), Deny: many(parameterMax + 1)}}
 	keys.Rewrite = &Rewrite{AddPrefix: "/" + strings.Repeat("a", patternMax)}
 	keys.Routes = []Path{{Path: "/" + strings.Repeat("a", patternMax)}}
 	keys.Redirects = []Redirect{{To: "/" + strings.Repeat("a", patternMax)}}

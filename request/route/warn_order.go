@@ -46,7 +46,7 @@ func commonSetting(a, b *Policy) string {
 
 // coversFolders reports whether w tests only the path, and has a folder that contains each of the patterns.
 func (w *When) coversFolders(patterns []string) bool {
-	if !reflect.DeepEqual(*w, When{Conditions: Conditions{Path: w.Path}}) {
+	if !reflect.DeepEqual(*w, When{Path: w.Path}) {
 		return false
 	}
 	for _, pattern := range patterns {

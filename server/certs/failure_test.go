@@ -25,7 +25,7 @@ func TestBackoffFollowsTheServedCertificate(t *testing.T) {
 		simulate(t, func(t *testing.T, w *testCluster) {
 			w.setOrderError(refuseAll)
 			n, expiry := w.start("", configFor(testHost)), time.Now().Add(24*time.Hour)
-			receiveRecord(n.Manager, must(newRecord(header{summary: summary{key: key{ca, testHost}}}, joinLines(selfSigned(testHost, time.Now(), 24*time.Hour)))))
+			receiveRecord(n.Manager, must(newRecord(header{key: key{ca, testHost}}, joinLines(selfSigned(testHost, time.Now(), 24*time.Hour)))))
 			advance(60 * time.Hour)
 			attempts := w.loggedAttempts()
 			for i, next := range attempts[1:] {

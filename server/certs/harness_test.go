@@ -54,7 +54,7 @@ func selfSigned(name string, begin time.Time, lifetime time.Duration) (keyPEM, c
 
 // testRecord returns a certificate that is valid for one hour, starting at now plus begin.
 func testRecord(ca, name string, begin time.Duration) *record {
-	return must(newRecord(header{summary: summary{key: key{ca, name}}}, joinLines(selfSigned(name, time.Now().Add(begin), time.Hour))))
+	return must(newRecord(header{key: key{ca, name}}, joinLines(selfSigned(name, time.Now().Add(begin), time.Hour))))
 }
 
 func configFor(names ...string) Config {

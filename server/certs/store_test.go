@@ -49,7 +49,7 @@ func TestDamagedRecordsCountAsMissing(t *testing.T) {
 	good := testRecord(testCAID, testHost, 0)
 	otherKey, otherChain := selfSigned(testHost, time.Now(), time.Hour)
 	with := func(k key, blocks []byte) []byte {
-		return (&record{header: header{Format: recordFormat, summary: summary{k, revision{Sum: checksum(blocks)}}}, pem: blocks}).encode()
+		return (&record{Format: recordFormat, summary: summary{k, revision{Sum: checksum(blocks)}}, pem: blocks}).encode()
 	}
 	for label, data := range map[string][]byte{
 		"empty":               {},

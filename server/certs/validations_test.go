@@ -209,7 +209,7 @@ func TestDNSMismatch(t *testing.T) {
 	}))
 	w := &testCluster{members: []cluster.Member{{Name: "b", PublicAddresses: []cluster.Address{{IP: netip.MustParseAddr("192.0.2.1")}}}}}
 	client := acmeClient{node: Node{Cluster: &simNode{testCluster: w}}}
-	s := &settings{ACME: ACME{Delegate: "cdn.test", Resolvers: []string{conn.LocalAddr().String()}}}
+	s := &settings{Delegate: "cdn.test", Resolvers: []string{conn.LocalAddr().String()}}
 	for name, want := range map[string]string{
 		"node.test": "", "local.test": "", "delegated.test": "", "*.old.test": "", "broken.test": "",
 		"old.test":     "old.test points to 203.0.113.8 and 203.0.113.9, not to a known address of a node",

@@ -18,7 +18,7 @@ type cubic struct {
 }
 
 func withCubic(_ *testing.T, conn *quic.Conn) controller {
-	return &cubic{pacer: pacer{packetSize: InitialPacketSize, rate: 8e5, batchDuration: ms}, conn: conn, cwnd: initialWindowPackets, ssthresh: math.Inf(1), recoveryEndPacket: -1}
+	return &cubic{packetSize: InitialPacketSize, rate: 8e5, batchDuration: ms, conn: conn, cwnd: initialWindowPackets, ssthresh: math.Inf(1), recoveryEndPacket: -1}
 }
 
 func (c *cubic) spuriousLoss()               {}

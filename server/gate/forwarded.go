@@ -113,11 +113,11 @@ func isForgedClientCert(name string, viaTrustedProxy bool) bool {
 // with entries left or at an invalid one. found reports whether client is set.
 func (p *trustedProxies) findClient(fields []message.Field) (client netip.Addr, scheme string, more, found bool) {
 	trusted := 0
-	for i := len(fields) - 1; i >= 0; i-- {
-		if fields[i].Name != p.headerName {
+	for _, field := range slices.Backward(fields) {
+		if field.Name != p.headerName {
 			continue
 		}
-		for rest := fields[i].Value; rest != ""; {
+		for rest := field.Value; rest != ""; {
 			var last string
 			if comma := strings.LastIndexByte(rest, ','); comma >= 0 {
 				rest, last = rest[:comma], rest[comma+1:]

@@ -19,7 +19,7 @@ func TestTrailersAreFilteredLikeHeaders(t *testing.T) {
 		got = r.Trailer
 	})
 	rules := route.Fields{Set: map[string]string{"X-Role": "guest"}, Remove: []string{"X-Debug"}}
-	table, err := route.NewTable([]route.Host{{Names: []string{"*"}, Policy: route.Policy{Origin: "o", Request: rules}}})
+	table, err := route.NewTable([]route.Host{{Names: []string{"*"}, Origin: "o", Request: rules}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -21,8 +21,8 @@ type shareFixture struct {
 
 func newShareFixture(t *testing.T, severalOrigins bool) *shareFixture {
 	table, err := route.NewTable([]route.Host{
-		{Names: []string{"a.test"}, Policy: route.Policy{Origin: "a", PurgeFrom: []string{"10.0.0.0/8"}}},
-		{Names: []string{"b.test"}, Policy: route.Policy{Origin: "b"}},
+		{Names: []string{"a.test"}, Origin: "a", PurgeFrom: []string{"10.0.0.0/8"}},
+		{Names: []string{"b.test"}, Origin: "b"},
 	})
 	if err != nil {
 		t.Fatal(err)

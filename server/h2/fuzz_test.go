@@ -40,7 +40,7 @@ func FuzzConnection(f *testing.F) {
 		}
 		f.Add(all)
 	}
-	table, err := route.NewTable([]route.Host{{Names: []string{"*"}, Policy: route.Policy{Origin: "o"}}})
+	table, err := route.NewTable([]route.Host{{Names: []string{"*"}, Origin: "o"}})
 	if err != nil {
 		f.Fatal(err)
 	}

@@ -20,7 +20,7 @@ func TestHitAllocatesNothing(t *testing.T) {
 	var c *conn
 	e.gate.Connections.Each(func(s gate.Conn) { c = s.(*conn) })
 	limits := c.limits()
-	r := &request{conn: c, input: input{sectionLen: -1, readErr: io.EOF}}
+	r := &request{conn: c, sectionLen: -1, readErr: io.EOF}
 	r.stream = client.open().Stream // any stream can take a priority
 	if n := testing.AllocsPerRun(200, func() {
 		r.out, r.holdsCacheHit, r.uncopiedBody, r.copiedBodyBytes = r.out[:0], false, nil, 0

@@ -124,7 +124,7 @@ func (v *earlyVisit) wantCounts(hits, waits uint64, handled int64) {
 }
 
 func restricted(path string, access route.Access) route.Path {
-	return route.Path{Path: path, Policy: route.Policy{Access: access}}
+	return route.Path{Path: path, Access: access}
 }
 
 // sessionCache is a TLS session cache that signals each Put on sessionStored.

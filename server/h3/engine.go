@@ -46,7 +46,7 @@ func New(listener *gate.Listener, stats *Stats) *Engine {
 	if listener.AltSvc != "" {
 		e.altSvc = appendField(nil, "alt-svc", listener.AltSvc)
 	}
-	e.requestPool.New = func() any { return &request{input: input{buf: make([]byte, bufferBytes)}} }
+	e.requestPool.New = func() any { return &request{buf: make([]byte, bufferBytes)} }
 	return e
 }
 

@@ -139,7 +139,7 @@ func newCache(t testing.TB) *cache.Cache {
 func newGate(t testing.TB, o *setup) *gate.Gate {
 	t.Helper()
 	c := newCache(t)
-	hooks := wiretest.Hooks(t, []route.Host{{Names: []string{"edge.test"}, Policy: route.Policy{Origin: "o"}, Routes: o.routes}}, c.Lookup, o.handler)
+	hooks := wiretest.Hooks(t, []route.Host{{Names: []string{"edge.test"}, Origin: "o", Routes: o.routes}}, c.Lookup, o.handler)
 	hooks.NoteServiceWorker = func(string) { o.workers.Add(1) }
 	handler := hooks.Handler
 	hooks.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -134,7 +134,7 @@ func (s *stream) hint(client netip.Addr) pool.Hint {
 	address := client.As16()
 	hash := xxh3.Hash(address[:])
 	cfg := s.settings.Load()
-	return pool.Hint{Hash: hash, Sticky: cfg.Policy == pool.PolicyMaglev, UnresponsiveAfter: cfg.AnswerTimeout, User: pool.User{URL: hash}, StrictAvoid: true}
+	return pool.Hint{Hash: hash, Sticky: cfg.Policy == pool.PolicyMaglev, UnresponsiveAfter: cfg.AnswerTimeout, URL: hash, StrictAvoid: true}
 }
 
 // reportFailure reports an unreachable endpoint to the pool, and how long the session waited for it.

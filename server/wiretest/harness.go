@@ -68,7 +68,7 @@ func AlwaysMiss(*message.Request) (cache.Hit, bool) { return cache.Hit{}, false 
 func Hooks(t testing.TB, hosts []route.Host, lookup func(*message.Request) (cache.Hit, bool), handler http.HandlerFunc) gate.Hooks {
 	t.Helper()
 	if hosts == nil {
-		hosts = []route.Host{{Names: []string{"*"}, Policy: route.Policy{Origin: "o"}}}
+		hosts = []route.Host{{Names: []string{"*"}, Origin: "o"}}
 	}
 	table, err := route.NewTable(hosts)
 	if err != nil {

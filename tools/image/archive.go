@@ -42,7 +42,7 @@ func writeLayout(dir string, tag name.Tag, images []v1.Image) error {
 		if err != nil {
 			return err
 		}
-		index = mutate.AppendManifests(index, mutate.IndexAddendum{Add: image, Descriptor: v1.Descriptor{Platform: config.Platform()}})
+		index = mutate.AppendManifests(index, mutate.IndexAddendum{Add: image, Platform: config.Platform()})
 	}
 	root, err := layout.Write(dir, empty.Index)
 	if err != nil {

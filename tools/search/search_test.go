@@ -50,7 +50,7 @@ EDGE_SEED=7 go test ./failing -count=1 -run '^TestA$'
 }
 
 func TestRepeats(t *testing.T) {
-	seeded := batch{search: search{tests: "^TestSim", seeds: 10, settings: "EDGE_FULL=1 "}, pkg: "./p", seed: 100}
+	seeded := batch{tests: "^TestSim", seeds: 10, settings: "EDGE_FULL=1 ", pkg: "./p", seed: 100}
 	const whole = "EDGE_FULL=1 EDGE_SEED=100 EDGE_SEEDS=10 go test ./p -count=1 -run '^TestSim'"
 	one := func(seed, test string) string {
 		return "EDGE_FULL=1 EDGE_SEED=" + seed + " go test ./p -count=1 -run '^" + test + "$'"
