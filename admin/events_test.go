@@ -109,8 +109,7 @@ func TestEvents(t *testing.T) {
 		}
 		// Revoking a token ends its streams at the next heartbeat.
 		s.do(testRequest{method: "DELETE", path: "/v1/tokens/ci", authorization: "Bearer " + token})
-		time.Sleep(heartbeatInterval + time.Second)
-		synctest.Wait()
+		synctest.Sleep(heartbeatInterval + time.Second)
 		for range own { // until closed
 		}
 		if s.stats.Watchers.Load() != 3 {
@@ -244,8 +243,7 @@ func TestReloadEndsStreams(t *testing.T) {
 		if err := s.Apply(cfg); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(heartbeatInterval + time.Second)
-		synctest.Wait()
+		synctest.Sleep(heartbeatInterval + time.Second)
 		if n := s.stats.Watchers.Load(); n != 1 {
 			t.Errorf("%d watchers, want 1", n)
 		}

@@ -83,8 +83,7 @@ func testStreamedFill(t *testing.T, text []byte, coding int, length int64, abort
 	for sent := 0; sent < 6000; sent += 3000 {
 		all = append(all, b.startGet(&clients, new(recorder), "/a", acceptEncoding(name)))
 		_, _ = origin.Write(text[sent : sent+3000])
-		time.Sleep(flushDelay)
-		synctest.Wait()
+		synctest.Sleep(flushDelay)
 		for _, w := range all {
 			if got := decodePartial(w, coding); got != string(text[:sent+3000]) {
 				t.Errorf("%d of %d bytes have arrived", len(got), sent+3000)

@@ -69,8 +69,7 @@ func TestGalleryThatLoadsAtOnce(t *testing.T) {
 				}
 				page.Wait()
 			}
-			time.Sleep(4 * time.Second) // rounds of 3, 6, 12 and 9
-			synctest.Wait()
+			synctest.Sleep(4 * time.Second) // rounds of 3, 6, 12 and 9
 			trials := &b.cache.trials.mu
 			if guests.Load() != c.want || len(trials.queues) != 0 || trials.waiting != 0 {
 				t.Errorf("%s: %d guest fetches, %d queues and %d waiting trials, want %d and no trials",

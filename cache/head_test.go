@@ -102,8 +102,7 @@ func TestHeadDoesNotFetchLargeBody(t *testing.T) {
 					return resp, err
 				}
 				w := b.do(context.Background(), b.request("HEAD", "/video"))
-				time.Sleep(time.Second) // let the fill read as much as it wants
-				synctest.Wait()
+				synctest.Sleep(time.Second) // let the fill read as much as it wants
 				if w.status != 200 || w.sentHeader.Get("Content-Length") != fmt.Sprint(o.size) || w.aborted {
 					t.Error(w.status, w.sentHeader, w.aborted)
 				}

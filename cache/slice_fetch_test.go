@@ -170,8 +170,7 @@ func TestStoredBodyAboveMaxBytesIsNotFetchedAgain(t *testing.T) {
 				o := &rangeOrigin{size: size, etag: `"v1"`}
 				b.origin.handlers[""] = o.respond
 				b.do(t.Context(), b.request("GET", "/video"))
-				time.Sleep(61 * time.Second)
-				synctest.Wait()
+				synctest.Sleep(61 * time.Second)
 				before := o.bytesServed
 				b.do(t.Context(), b.request(method, "/video"))
 				b.wantRange(o, size-10, 10)

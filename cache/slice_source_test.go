@@ -126,8 +126,7 @@ func TestPurgeDuringADownload(t *testing.T) {
 		after := b.startPausedClient(3, 8)
 		before.beforeWrite = func() { <-before.resume; time.Sleep(time.Millisecond) } // lets the prefetch finish first
 		close(before.resume)
-		time.Sleep(time.Minute / 2)
-		synctest.Wait()
+		synctest.Sleep(time.Minute / 2)
 		if old := new(rangeOrigin); before.aborted || !bytes.Equal(before.body.Bytes(), old.bytes(1<<20, 7<<20)) {
 			t.Errorf("%d bytes, aborted %v", before.body.Len(), before.aborted)
 		}
@@ -151,8 +150,7 @@ func TestVersionChangeAfterSourceErrorDropsManifest(t *testing.T) {
 		v := b.startPausedClient(1, 8)
 		o.etag, o.seed = `"v2"`, 0x55
 		close(v.resume)
-		time.Sleep(time.Second)
-		synctest.Wait()
+		synctest.Sleep(time.Second)
 		if old := new(rangeOrigin); !v.aborted || !bytes.Equal(v.body.Bytes(), old.bytes(1<<20, 3<<20)) {
 			t.Errorf("%d bytes, aborted %v", v.body.Len(), v.aborted)
 		}

@@ -53,10 +53,7 @@ func (b *logAdapter) Write(line []byte) (int, error) {
 // warnOnce logs a warning, unless it recently logged one for the same category and host. It logs at
 // most trackedWarningsMax warnings in ten minutes, however many addresses a sender uses.
 func (b *logAdapter) warnOnce(category, from, text, detail string) {
-	host := from
-	if i := strings.LastIndexByte(from, ':'); i > 0 {
-		host = from[:i]
-	}
+	host, _, _ := strings.CutLast(from, ":")
 	now := time.Now()
 	b.mu.Lock()
 	key := category + " " + host

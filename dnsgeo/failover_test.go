@@ -31,14 +31,12 @@ func TestDeadNodeIsRemovedQuickly(t *testing.T) {
 		answers := func() int {
 			return len(exchange(t, r, newQuery("www.example.com.", dns.TypeA), "192.0.2.1", udp).Answer)
 		}
-		time.Sleep(refreshInterval + time.Millisecond)
-		synctest.Wait()
+		synctest.Sleep(refreshInterval + time.Millisecond)
 		if n := answers(); n != 2 {
 			t.Fatalf("%d addresses of two nodes", n)
 		}
 		dead.Store(true)
-		time.Sleep(500 * time.Millisecond)
-		synctest.Wait()
+		synctest.Sleep(500 * time.Millisecond)
 		if n := answers(); n != 1 {
 			t.Errorf("%d addresses of one node that lives", n)
 		}

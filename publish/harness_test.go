@@ -305,6 +305,5 @@ func (n *testNode) wantContent(pairs ...string) {
 }
 
 func wait(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 }

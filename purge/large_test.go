@@ -198,8 +198,7 @@ func TestRepeatOfTrimmedLargePurgeDoesNotWait(t *testing.T) {
 		sender, peer := startReplicator(t, h, "sender", newMemFS(1)), startReplicator(t, h, "peer", newMemFS(2))
 		defer sender.stop()
 		defer peer.stop()
-		time.Sleep(2 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(2 * time.Second)
 		sender.mu.Lock()
 		sender.tuning.receiptsMin = 1
 		sender.mu.Unlock()

@@ -38,8 +38,7 @@ func TestJournalAppendsAtIntervals(t *testing.T) {
 			synctest.Wait()
 		}
 		wantRecords(t, path, "before the interval ends", 2)
-		time.Sleep(journalWriteInterval)
-		synctest.Wait()
+		synctest.Sleep(journalWriteInterval)
 		wantRecords(t, path, "after the interval", 4)
 		stop()
 		synctest.Wait()

@@ -34,8 +34,7 @@ func TestJournalSurvivesACrash(t *testing.T) {
 		first := table.Invalidate([]uint64{7})
 		synctest.Wait()
 		second := table.Invalidate([]uint64{8})
-		time.Sleep(journalWriteInterval)
-		synctest.Wait()
+		synctest.Sleep(journalWriteInterval)
 		if err := appendSynced(path, append(make([]byte, recordBytes), "torn"...)); err != nil {
 			t.Fatal(err)
 		}

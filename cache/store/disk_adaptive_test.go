@@ -199,8 +199,7 @@ func TestFullDiskStoresFirstRequestsAfterAPurgeButNotAfterARestart(t *testing.T)
 		}
 		for range 3 {
 			d.wantFirstRequestsStored("after a restart", false)
-			time.Sleep(maintenanceInterval)
-			synctest.Wait()
+			synctest.Sleep(maintenanceInterval)
 		}
 		for n := range d.nextKey {
 			mustSucceed(d.t, d.Remove(keyOf(d.Disk, n)))
@@ -233,8 +232,7 @@ func TestRevalidationsDoNotLookLikeAPurge(t *testing.T) {
 					synctest.Wait()
 				}
 				d.crawl(1, 0, fullDiskObjectBytes) // a refusal makes the disk check its oldest segment
-				time.Sleep(maintenanceInterval)
-				synctest.Wait()
+				synctest.Sleep(maintenanceInterval)
 				d.wantFirstRequestsStored("after revalidations", false)
 			})
 		})

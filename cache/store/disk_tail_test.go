@@ -5,7 +5,6 @@ import (
 	"syscall"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"edgecdn/internal/unit"
 )
@@ -19,8 +18,7 @@ func TestSealedSegmentsOccupyOnlyWhatIsWritten(t *testing.T) {
 		defer d.stop(t)
 		mustPut(t, d.Disk, keyOf(d.Disk, 1), 1, 100_000)
 		d.sealOpen(t)
-		time.Sleep(maintenanceInterval)
-		synctest.Wait()
+		synctest.Sleep(maintenanceInterval)
 		info, err := os.Stat(segmentFiles(t, dir)[0])
 		mustSucceed(t, err)
 		occupied := info.Sys().(*syscall.Stat_t).Blocks * 512

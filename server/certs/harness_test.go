@@ -112,8 +112,7 @@ func simulate(t *testing.T, test func(*testing.T, *testCluster)) {
 }
 
 func advance(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 }
 
 // simNode is a Manager that also implements its own Cluster and caClient.
