@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode"
 	"unicode/utf8"
 
 	"go.yaml.in/yaml/v4"
@@ -53,7 +54,9 @@ func (d *decoder) reportSyntaxError(file sourceFile, err error) {
 		line, message = at.Mark.Line, at.Message
 	}
 	line, advice := d.lines[file.linesBefore:].syntaxAdvice(line)
-	if strings.HasPrefix(message, "unknown anchor") {
+	// A wildcard such as *.example.com or *:80 is no mistyped anchor.
+	name, isAnchor := strings.CutPrefix(message, "unknown anchor '")
+	if isAnchor && strings.IndexFunc(name, unicode.IsLetter) == 0 {
 		advice = "correct the anchor's name, or else " + advice
 	}
 	d.add(Problem{file.name, line, "", "invalid YAML: " + strings.TrimPrefix(message, "yaml: ") + ": " + advice})

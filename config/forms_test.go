@@ -92,6 +92,7 @@ func TestAdvice(t *testing.T) {
 	for _, test := range []struct{ old, replacement, want string }{
 		{`"*"`, "*.example.com", `edge.yaml:3: invalid YAML: unknown anchor '.example.com' referenced: a value that starts with * needs quotes around it: write "*.example.com"`},
 		{`"127.0.0.1:80"`, "*:80", `edge.yaml:1: invalid YAML: unknown anchor ':80' referenced: a value that starts with * needs quotes around it: write "*:80"`},
+		{`"*"`, "*nmaes", `edge.yaml:3: invalid YAML: unknown anchor 'nmaes' referenced: correct the anchor's name, or else a value that starts with * needs quotes around it: write "*nmaes"`},
 		{`"127.0.0.1:80"`, "[::1]:80", `edge.yaml:1: server.http[0]: must be a single value, not a block of keys: put quotes around a value that starts with [ or {`},
 		{`["127.0.0.1:80"]`, "80", `edge.yaml:1: server.http: must be a list, not a single value: write [":80"]`},
 		{`["127.0.0.1:80"]`, "\n\t- a", `edge.yaml:2: invalid YAML: did not find expected node content: indent with spaces, not with tabs`},
