@@ -101,6 +101,7 @@ func TestRestrictionThatCoversTooLittleIsRefused(t *testing.T) {
 		{ruleFor("/, /index.html", office), ""},
 		{ruleFor("/", "respond: {status: 403}"), ""},
 		{ruleFor("/admin/", office), `error: write "/admin/*" to include the paths below it, or list "/admin" too`},
+		{ruleFor("/admin/", office), `error: (below a page that refuses clients, paths get 400)`},
 		{ruleFor("/admin/, /admin", office), ""},
 		{ruleFor("/admin/, /admin/*", office), ""},
 		{ruleFor(`"/*/admin/"`, office), `error: write "/*/admin/*" to include the paths below it`},
