@@ -34,6 +34,7 @@ func TestMemberCompletesAPartlyStoredBody(t *testing.T) {
 		"the same version": {memberCookie, `"v1"`, "Cache-Control", "private"},
 		"no version":       {memberCookie, "", "Cache-Control", "no-store"},
 		"a renewed cookie": {memberCookie, `"v1"`, "Set-Cookie", "session=new"},
+		"their own copy":   {memberCookie, `"v1"`, "Vary", "Cookie"},
 		"a token":          {message.Field{"authorization", "Bearer alice"}, `"alice"`, "Cache-Control", "private"},
 	} {
 		t.Run(name, func(t *testing.T) {
