@@ -66,6 +66,33 @@ func TestMemberCompletesAPartlyStoredBody(t *testing.T) {
 	}
 }
 
+// The stored body varies by Cookie, so a guest cannot supply the slice. It must not take the key's own copy either.
+func TestSliceThatVariesByAFurtherCredentialIsNotStored(t *testing.T) {
+	const size = 3 * sliceBytes
+	synctest.Test(t, func(t *testing.T) {
+		b, public := newRangeFixture(t, size, false)
+		public.cacheControl = "public, max-age=60"
+		personal := &rangeOrigin{size: size, etag: public.etag, seed: 1}
+		b.setOrigin(func(r *http.Request) (*http.Response, error) {
+			if r.Header.Get("X-Api-Key") == "" {
+				return withHeader(public.respond, "Vary", "Cookie")(r)
+			}
+			return withHeader(personal.respond, "Vary", "Cookie, X-API-Key")(r)
+		})
+		b.getRange("bytes=0-0")
+		lastSlice := message.Field{"range", "bytes=3000000-3000009"}
+		member := b.do(t.Context(), b.request("GET", "/video", message.Field{"x-api-key", "alice"}, lastSlice))
+		if !bytes.Equal(member.body.Bytes(), personal.bytes(3000000, 10)) {
+			t.Errorf("the member got %d %q, want the member's bytes", member.status, member.body.Bytes())
+		}
+		synctest.Wait()
+		guest := b.getRange(lastSlice.Value)
+		if !bytes.Equal(guest.body.Bytes(), public.bytes(3000000, 10)) {
+			t.Errorf("a guest got %d %q, want the public bytes", guest.status, guest.body.Bytes())
+		}
+	})
+}
+
 // If a guest cannot supply the slice, the member's request is proxied, the other slices stay, and guests pause.
 func TestSliceThatOnlyMembersGet(t *testing.T) {
 	for name, c := range map[string]struct {
