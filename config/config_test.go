@@ -316,3 +316,12 @@ func jsonEqual(text []byte, want any) bool {
 	var got any
 	return json.Unmarshal(text, &got) == nil && cmp.Equal(got, want)
 }
+
+func mustParse(t *testing.T, file, variables string) *Config {
+	t.Helper()
+	c, err := Parse("edge.yaml", []byte(file), environment(variables))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c
+}

@@ -45,15 +45,6 @@ func withAliases(file string, count int, item string) string {
 	return strings.ReplaceAll(strings.Replace(file, "LIST", "&list "+list, 1), "LIST", "*list")
 }
 
-func mustParse(t *testing.T, file, variables string) *Config {
-	t.Helper()
-	c, err := Parse("edge.yaml", []byte(file), environment(variables))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return c
-}
-
 func liveHeap() int64 {
 	var stats runtime.MemStats
 	runtime.GC()

@@ -193,7 +193,7 @@ hosts: [{names: [www.example.com], origin: o, routes: [{path: /unshared, cache: 
 	}
 	var receipt preload.Receipt
 	if err := json.NewDecoder(strings.NewReader(edge(t, append(strings.Fields(sitemap)[1:], "--json", "--data", ams.dataDir)...))).Decode(&receipt); err != nil ||
-		fmt.Sprint(receipt.Sites) != "[{ams 30 0 0 30720 } {fra 0 30 0 0 }]" {
+		fmt.Sprint(receipt.Sites) != "[{ams 30 0 0 30720  {0 0}} {fra 0 30 0 0  {0 0}}]" {
 		t.Errorf("%+v, %v", receipt, err)
 	}
 	ams.runScript(t, 0, "edge preload http://www.example.com/unshared")
