@@ -67,7 +67,7 @@ func (t *tab) call(method string, params parameters, result any) {
 		return
 	}
 	if err := t.exchange(method, params, result); err != nil {
-		t.err = fmt.Errorf("Chromium: %s: %w", method, err)
+		t.err = fmt.Errorf("in Chromium, %s: %w", method, err)
 	}
 }
 
@@ -113,6 +113,6 @@ func (t *tab) evaluate(script string, value any) {
 	reply.Result.Value = value
 	t.call("Runtime.evaluate", parameters{"expression": script, "awaitPromise": true, "returnByValue": true}, &reply)
 	if t.err == nil && reply.ExceptionDetails != nil {
-		t.err = fmt.Errorf("Chromium: a script has failed: %s", reply.ExceptionDetails)
+		t.err = fmt.Errorf("a script has failed in Chromium: %s", reply.ExceptionDetails)
 	}
 }

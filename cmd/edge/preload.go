@@ -135,7 +135,7 @@ func (c *preloadCmd) body(stdin io.Reader) ([]byte, error) {
 
 // followPreload updates the receipt and shows the progress until the job has ended, or until the deadline if that is
 // not zero. An interruption cancels the job.
-func (c *nodeFlags) followPreload(interrupted context.Context, receipt *preload.Receipt, deadline time.Time) error {
+func (f *nodeFlags) followPreload(interrupted context.Context, receipt *preload.Receipt, deadline time.Time) error {
 	terminal, logged := node.IsTerminal(os.Stderr), time.Now()
 	for !receipt.Ended() && (deadline.IsZero() || time.Now().Before(deadline)) {
 		if terminal || time.Since(logged) >= preloadLogInterval {
@@ -148,7 +148,7 @@ func (c *nodeFlags) followPreload(interrupted context.Context, receipt *preload.
 		case <-interrupted.Done():
 			method = http.MethodDelete
 		}
-		if err := c.call(method, "/v1/preloads/"+receipt.ID, receipt); err != nil {
+		if err := f.call(method, "/v1/preloads/"+receipt.ID, receipt); err != nil {
 			return err
 		}
 		if terminal {
