@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -142,11 +143,14 @@ func processCPUTime(pid int) (time.Duration, error) {
 
 // freeAddresses returns n addresses from freeAddress.
 func freeAddresses(n int) ([]string, error) {
-	all := make([]string, n)
-	for i := range all {
-		var err error
-		if all[i], err = freeAddress(); err != nil {
+	var all []string
+	for len(all) < n {
+		address, err := freeAddress()
+		if err != nil {
 			return nil, err
+		}
+		if !slices.Contains(all, address) { // the system may offer a port again once it is closed
+			all = append(all, address)
 		}
 	}
 	return all, nil
