@@ -26,7 +26,6 @@ const (
 // chooseAudience sets p's audience. It is not part of the encoding, so it also holds for what an earlier release has
 // stored.
 func (p *Response) chooseAudience(fields []message.Field) {
-	mediaType := mediaTypeOf(fields)
 	mayBeUnchecked := p.hasTTL() || max(p.staleWhileRevalidate, p.staleIfError) > 0
 	switch {
 	case p.HasGuessedTTL() && isDocument(fields):
@@ -37,7 +36,7 @@ func (p *Response) chooseAudience(fields []message.Field) {
 		p.audience = withoutLogins
 	case !isPage(fields):
 		p.audience = everybody
-	case isPlaylist(fields) || (p.lastModified != 0 && !strings.Contains(mediaType, "html")):
+	case isPlaylist(fields) || (p.lastModified != 0 && !strings.Contains(mediaTypeOf(fields), "html")):
 		p.audience = withoutLoginHeaders
 	default:
 		p.audience = withoutLogins
