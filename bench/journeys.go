@@ -17,6 +17,8 @@ const (
 	journeysText = "Milliseconds in Chromium on an emulated 4G link (70 ms, 20 Mbit/s), for cached pages of 15 kB whose styles and scripts the browser has already. " +
 		"A *later page* is the median of four links that a mouse follows, counted from the release of a button that was held for 90 ms. " +
 		"A *returning* visitor opens a new page after the browser has closed its connections, but has kept its TLS session. " +
+		"Chromium often returns without proof of its address. QUIC then limits the first reply, " +
+		"and the end of the page takes a second round trip, with edge and with Caddy. " +
 		"edge and Caddy use HTTP/3, and nginx HTTP/2. Only edge's setting differs between the rows."
 	laterPages    = 4
 	pressDuration = 90 * time.Millisecond
