@@ -80,20 +80,19 @@ func standardSpelling(word string) string {
 	return word
 }
 
-// hasSameLetters compares two words without their case, hyphens and underscores.
-func hasSameLetters(a, b string) bool {
-	for {
-		a = strings.TrimLeft(a, "-_")
-		b = strings.TrimLeft(b, "-_")
-		if a == "" || b == "" {
-			return a == b
+// hasSameLetters compares a word with a directive's name, without the word's case, and without hyphens and underscores.
+func hasSameLetters(word, name string) bool {
+	for i := range len(word) {
+		if word[i] == '-' || word[i] == '_' {
+			continue
 		}
-		if !strings.EqualFold(a[:1], b[:1]) {
+		name = strings.TrimPrefix(name, "-")
+		if name == "" || word[i]|0x20 != name[0] {
 			return false
 		}
-		a = a[1:]
-		b = b[1:]
+		name = name[1:]
 	}
+	return name == ""
 }
 
 // negates reports whether word is "no" and a verb, with or without the hyphen. More may follow, as in

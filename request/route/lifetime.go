@@ -139,11 +139,15 @@ func hasType(types []string, contentType string) bool {
 	mediaType, _, _ := strings.Cut(contentType, ";")
 	mediaType = strings.Trim(mediaType, " \t")
 	for _, want := range types {
-		if prefix, suffix, wild := strings.Cut(want, "*"); wild {
-			if len(mediaType) >= len(want) && strings.EqualFold(mediaType[:len(prefix)], prefix) && strings.EqualFold(mediaType[len(mediaType)-len(suffix):], suffix) {
+		if len(mediaType) < len(want) {
+			continue
+		}
+		if star := strings.IndexByte(want, '*'); star >= 0 {
+			prefix, suffix := want[:star], want[star+1:]
+			if strings.EqualFold(mediaType[:star], prefix) && strings.EqualFold(mediaType[len(mediaType)-len(suffix):], suffix) {
 				return true
 			}
-		} else if strings.EqualFold(mediaType, want) {
+		} else if len(mediaType) == len(want) && strings.EqualFold(mediaType, want) {
 			return true
 		}
 	}
