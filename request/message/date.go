@@ -18,6 +18,33 @@ const (
 // ParseDate parses any of the three HTTP date formats. Names are case-insensitive, and the only valid zone
 // is GMT (RFC 9111 4.2).
 func ParseDate(s string) (time.Time, bool) {
+	if t, ok := parseUsualDate(s); ok {
+		return t, true
+	}
+	return parseAnyDate(s)
+}
+
+// parseUsualDate parses only what FormatDate writes. A revalidation reads eight dates, and package time reads
+// RFC 3339 several times faster than other layouts.
+func parseUsualDate(s string) (t time.Time, ok bool) {
+	if len(s) != len(dateIMF+" GMT") || s[3:5] != ", " || s[7] != ' ' || s[11] != ' ' || s[16] != ' ' || s[25:] != " GMT" {
+		return t, false
+	}
+	month := strings.Index("Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec ", s[8:12])
+	weekday := strings.Index("Mon,Tue,Wed,Thu,Fri,Sat,Sun,", s[:4])
+	if month < 0 || weekday < 0 || s[19] != ':' || s[22] != ':' {
+		return t, false
+	}
+	month = month/4 + 1
+	text := [...]byte{
+		s[12], s[13], s[14], s[15], '-', byte('0' + month/10), byte('0' + month%10), '-', s[5], s[6], 'T',
+		s[17], s[18], ':', s[20], s[21], ':', s[23], s[24], 'Z',
+	}
+	err := t.UnmarshalText(text[:])
+	return t, err == nil
+}
+
+func parseAnyDate(s string) (time.Time, bool) {
 	layout := dateASCTime
 	if local, zone := cutZone(s); zone {
 		if s, layout = local, dateIMF; len(s) != len(dateIMF) {

@@ -80,3 +80,26 @@ func FuzzParseTime(f *testing.F) {
 		}
 	})
 }
+
+func TestUsualDateIsReadLikeAnyDate(t *testing.T) {
+	for month := range 12 {
+		usual := FormatDate(time.Date(2024, time.Month(month+1), 29, 23, 59, 58, 0, time.UTC))
+		if _, ok := parseUsualDate(usual); !ok {
+			t.Errorf("%q is not read as a usual date", usual)
+		}
+		for i := range len(usual) * 256 {
+			changed := []byte(usual)
+			changed[i/256] = byte(i)
+			got, isUsual := parseUsualDate(string(changed))
+			if !isUsual {
+				continue
+			}
+			if want, ok := parseAnyDate(string(changed)); !ok || got != want {
+				t.Errorf("%q is read as %v, want %v, %v", changed, got, want, ok)
+			}
+		}
+	}
+	if n := testing.AllocsPerRun(10, func() { ParseDate("Mon, 08 Aug 2050 02:01:18 GMT") }); n != 0 {
+		t.Errorf("a date takes %v allocations, want 0", n)
+	}
+}
