@@ -32,21 +32,20 @@ func (x *Exchange) LoggedReferer() string {
 }
 
 func (x *Exchange) mask(buffer *[]byte, url string) string {
+	if url == "" {
+		return ""
+	}
 	b := (*buffer)[:0]
 	if authority.MayHaveUserinfo(url) {
 		b = authority.AppendMasked(b, url)
 		*buffer, url = b, buffers.UnsafeString(b)
-	}
-	mayHaveQuery := strings.ContainsAny(url, `?&%\`)
-	if !mayHaveQuery && strings.Count(url, "/") < 3 { // no room for a signature
-		return url
 	}
 	secrets := x.listener.secrets("") // what is masked is the same for all hosts
 	if start := len(b); secrets.MaskTokens {
 		b = signedurl.AppendMaskedTokens(b, url)
 		url = buffers.UnsafeString(b[start:])
 	}
-	if start := len(b); len(secrets.MaskedParameters) > 0 && mayHaveQuery {
+	if start := len(b); len(secrets.MaskedParameters) > 0 && strings.ContainsAny(url, `?&%\`) {
 		b = signedurl.AppendMasked(b, url, secrets.MaskedParameters)
 		url = buffers.UnsafeString(b[start:])
 	}
