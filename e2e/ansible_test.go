@@ -2,8 +2,11 @@ package e2e
 
 import (
 	"context"
+	"crypto/sha256"
 	"encoding/base64"
+	"fmt"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -40,7 +43,8 @@ func TestAnsible(t *testing.T) {
 		run  func(*testing.T)
 	}{
 		{"check fresh hosts", f.testCheckModeOnFreshNodes}, {"install", f.testInstall}, {"add a node", f.testAddNode}, {"second run", f.testSecondRunChangesNothing},
-		{"add a host name", f.testAddHostName}, {"invalid", f.testInvalidConfig}, {"wrong origin", f.testWrongOrigin},
+		{"add a host name", f.testAddHostName}, {"add sites", f.testAddSites}, {"change sites", f.testChangeSites},
+		{"invalid", f.testInvalidConfig}, {"wrong origin", f.testWrongOrigin},
 		{"interrupted", f.testInterruptedRun}, {"restart-only key", f.testSettingThatNeedsRestart}, {"failed upgrade", f.testFailedUpgrade}, {"upgrade", f.testUpgrade},
 	} {
 		if !t.Run(step.name, step.run) {
@@ -124,6 +128,63 @@ func (f *ansibleFleet) testAddHostName(t *testing.T) {
 	f.wantNoSecrets(t, f.runPlaybook(t, true, "--diff -vvvv -e edge_batch=2"))
 	for _, n := range f.nodes {
 		wantAll(t, f.get(n.address, "shop.example.com", "/"), "^200 right")
+	}
+}
+
+// writeSite writes the file of the site NAME.example, which has its own origin and token, and a version at /version.
+func (f *ansibleFleet) writeSite(t *testing.T, name, version string) {
+	t.Helper()
+	f.write(t, "sites/"+name+".yaml", fmt.Sprintf(`origins:
+  %[1]s: {url: "http://origin.example.com"}
+hosts:
+  - names: [%[1]s.example]
+    origin: %[1]s
+    rules: [{when: {path: [/version]}, respond: {text: %[2]s}}]
+admin:
+  tokens: [{name: %[1]s, sha256: "%[3]x", scopes: [purge], hosts: [%[1]s.example]}]
+`, name, version, sha256.Sum256([]byte(name))))
+}
+
+// wantSite checks that all nodes serve a version of a site, and fetch from its origin.
+func (f *ansibleFleet) wantSite(t *testing.T, name, version string) {
+	t.Helper()
+	for _, n := range f.nodes {
+		wantAll(t, f.get(n.address, name+".example", "/version"), "^200 "+version)
+		wantAll(t, f.get(n.address, name+".example", "/"), "^200 right")
+	}
+}
+
+// The later steps run with these sites, and with their tokens, which disable a node's generated token.
+func (f *ansibleFleet) testAddSites(t *testing.T) {
+	f.startLoad(t, f.nodes...)
+	f.wantUnchanged(t, "systemctl show -P MainPID edge")
+	if err := os.Mkdir(filepath.Join(f.dir, "sites"), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	f.writeSite(t, "bakery", "first")
+	f.writeSite(t, "florist", "first")
+	f.edit(t, "edge.yaml", "origins:", "include: [sites/*.yaml]\r\norigins:")
+	f.edit(t, "inventory.yaml", "    edge_urls:", "    edge_sites: sites\n    edge_urls:")
+	f.runPlaybook(t, true, "-e edge_batch=2")
+	f.wantSite(t, "bakery", "first")
+	f.wantSite(t, "florist", "first")
+}
+
+// One run adds, changes and removes a site's file. edge.yaml stays the same.
+func (f *ansibleFleet) testChangeSites(t *testing.T) {
+	f.startLoad(t, f.nodes...)
+	f.wantUnchanged(t, "systemctl show -P MainPID edge; stat -c '%i %y' /etc/edge/edge.yaml")
+	f.writeSite(t, "butcher", "first")
+	f.writeSite(t, "bakery", "second")
+	if err := os.Remove(filepath.Join(f.dir, "sites/florist.yaml")); err != nil {
+		t.Fatal(err)
+	}
+	f.runPlaybook(t, true, "-e edge_batch=2")
+	f.wantSite(t, "butcher", "first")
+	f.wantSite(t, "bakery", "second")
+	for _, n := range f.nodes {
+		wantAll(t, f.get(n.address, "florist.example", "/"), "^421 ")
+		wantAll(t, n.sh(t, "ls /etc/edge/sites"), `^bakery\.yaml\nbutcher\.yaml$`)
 	}
 }
 

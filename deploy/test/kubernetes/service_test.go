@@ -106,6 +106,7 @@ func testService(t *testing.T, awaitOthers func()) {
 	purgeToken := o.addToken(t, o.take(t, "kubernetes.md", "token new cms"))
 	readToken := o.addToken(t, o.take(t, "kubernetes.md", "token new prometheus"))
 	o.replace(t, "edge.yaml", "\ncluster:\n", "\ncluster:\n  share_timeout: 10s\n") // the nodes share one busy machine
+	includeSites(t, o)
 	provideVolumes(t, o)
 	step(t, "restricted pods form a cluster", func(t *testing.T) {
 		if out := o.run(t, o.take(t, "kubernetes.md", "enforce=restricted")); strings.Contains(out, "Warning") {
@@ -133,6 +134,7 @@ func testService(t *testing.T, awaitOthers func()) {
 		}
 	})
 	step(t, "Prometheus", func(t *testing.T) { testPrometheus(t, o, readToken) })
+	step(t, "files of sites", func(t *testing.T) { underLoad(t, 100, lb.next, func() { changeSites(t, o, lb) }) })
 	step(t, "rolling update and node drain", func(t *testing.T) {
 		underLoad(t, 1000, lb.next, func() {
 			rollingUpdate(t, o, lb, readToken)

@@ -69,11 +69,16 @@ var client = &http.Client{Timeout: 30 * time.Second, Transport: &http.Transport{
 
 // get requests a path of www.example.com from an address. The response must be a 200 with this body.
 func get(address, path, want string) error {
+	return getFromHost(address, "www.example.com", path, want)
+}
+
+// getFromHost is like get, for any host.
+func getFromHost(address, host, path, want string) error {
 	request, err := http.NewRequest(http.MethodGet, "http://"+address+path, nil)
 	if err != nil {
 		return err
 	}
-	request.Host = "www.example.com"
+	request.Host = host
 	stage := "not connected" // a timeout does not say whether the request reached a pod
 	trace := &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) {
 		stage = "connected from " + info.Conn.LocalAddr().String()
@@ -85,7 +90,7 @@ func get(address, path, want string) error {
 	defer response.Body.Close()
 	body, err := io.ReadAll(response.Body)
 	if err == nil && (response.StatusCode != http.StatusOK || string(body) != want) {
-		err = fmt.Errorf("%s%s: %s, %.200q", address, path, response.Status, body)
+		err = fmt.Errorf("%s%s at %s: %s, %.200q", host, path, address, response.Status, body)
 	}
 	return err
 }
