@@ -6,6 +6,7 @@ package cache
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"path"
 	"slices"
@@ -78,27 +79,32 @@ func (f *fill) expectsStaticFile() bool {
 func (u *upstream) fetchStaticFile(ctx context.Context, conditions []message.Field) (*proxy.Response, error) {
 	r := u.request
 	guest := u.requestAsGuest(nil)
+	guest.PrecedesVisitor = true
 	u.stats.GuestFetches.Add(1)
 	resp, err := u.fetchOriginFor(ctx, guest, conditions)
+	guestStatus := 0 // for a broken response
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return nil, err
-	case err != nil: // the origin has had its retries; if it fails only guests, the next request succeeds
+	case errors.Is(err, message.ErrBrokenResponse):
+	case err != nil: // the origin is unreachable, busy or silent, and the visitor must not wait for it twice
 		u.folders.addException(r, u.url)
 		return nil, err
 	case resp.Code == http.StatusNotModified || isStaticFile(guest, resp):
 		u.folders.prove(r)
 		return resp, nil
+	default:
+		guestStatus = resp.Code
+		_ = resp.Body.Close()
 	}
-	_ = resp.Body.Close()
 	u.expectsStaticFile = false
 	u.folders.addException(r, u.url)
 	own, err := u.fetchOriginFor(ctx, r, conditions)
-	alike := err == nil && own.Code == resp.Code
-	if !alike || !isMissing(resp.Code) { // every site has broken links
+	alike := err == nil && own.Code == guestStatus
+	if !alike || !isMissing(guestStatus) { // every site has broken links
 		u.folders.disprove(r)
 	}
-	if !alike && mayCauseBan(resp.Code) {
+	if !alike && mayCauseBan(guestStatus) {
 		u.guests.countRefusal(r)
 	}
 	return own, err

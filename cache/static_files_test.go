@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -91,6 +92,7 @@ func TestAnythingButAStaticFileEndsAProof(t *testing.T) {
 		"login page":       pageWith("log in", "Last-Modified: {date-1h}"),
 		"generated image":  scriptedResponse([]byte("200\nContent-Type: image/png\nCache-Control: max-age=60\n\nblurred")),
 		"varies by cookie": imageWith("blurred", "Vary: Cookie"),
+		"reset":            func(*http.Request) (*http.Response, error) { return nil, message.ErrBrokenResponse },
 	} {
 		withPublicFolder(t, func(t *testing.T, b *fixture) {
 			guests := b.splitByCookie(imageWith("for ann"), toGuests)
@@ -107,6 +109,16 @@ func TestAnythingButAStaticFileEndsAProof(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestVisitorWaitsOnlyOnceForASilentOrigin(t *testing.T) {
+	withPublicFolder(t, func(t *testing.T, b *fixture) {
+		b.setOrigin(func(*http.Request) (*http.Response, error) { return nil, os.ErrDeadlineExceeded })
+		if got := b.visit("/uploads/1.png", analyticsCookie).status; got < http.StatusInternalServerError {
+			t.Errorf("status %d, want an error", got)
+		}
+		b.wantOriginRequests(1)
+	})
 }
 
 func TestBrokenLinkKeepsAProof(t *testing.T) {
