@@ -10,6 +10,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -28,9 +29,22 @@ type fixtureNode struct {
 
 // newFixtureNode prepares a node whose origin responds with body.
 func newFixtureNode(t *testing.T, body string) *fixtureNode {
-	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", fmt.Sprint("max-age=", int(fixtureLifetime.Seconds())))
-		io.WriteString(w, body)
+		w.Header().Set("Content-Type", "text/plain")
+		switch r.URL.Path {
+		case "/vary":
+			w.Header().Set("Vary", "Accept-Language")
+			io.WriteString(w, body+" in "+r.Header.Get("Accept-Language"))
+		case "/text":
+			io.WriteString(w, strings.Repeat(body, 1000))
+		case "/film":
+			w.Header().Set("ETag", `"`+body+`"`)
+			http.ServeContent(w, r, "", time.Time{}, strings.NewReader(strings.Repeat(body, 6<<20)))
+		default:
+			w.Header().Set("Surrogate-Key", r.URL.Path[1:])
+			io.WriteString(w, body)
+		}
 	}))
 	t.Cleanup(origin.Close)
 	n := &fixtureNode{node: newNode(t)}
@@ -59,10 +73,57 @@ hosts:
 // body returns the body of a response.
 func (n *fixtureNode) body(t *testing.T, host, path string) string {
 	t.Helper()
+	return n.send(t, "GET", host, path).body
+}
+
+func (n *fixtureNode) send(t *testing.T, method, host, path string, header ...string) fullResponse {
+	t.Helper()
 	c := &client{Client: http.DefaultClient, baseURL: "http://" + n.http}
-	req := c.request(t, "GET", path, nil)
+	req := c.request(t, method, path, nil)
 	req.Host = host
-	return c.do(t, req).body
+	for pair := range slices.Chunk(header, 2) {
+		req.Header.Set(pair[0], pair[1])
+	}
+	return c.do(t, req)
+}
+
+// fixtureResponses are in the archives from release 0.12 on. body is what a later release must respond with.
+var fixtureResponses = []struct {
+	path   string
+	header []string
+	body   string
+}{
+	{"/vary", []string{"Accept-Language", "en"}, "stored in en"},
+	{"/vary", []string{"Accept-Language", "de"}, "stored in de"},
+	{"/film", []string{"Range", "bytes=1048572-1048583"}, "storedstored"}, // the end of a slice, and the start of the next
+	{"/text", []string{"Accept-Encoding", "identity"}, strings.Repeat("stored", 1000)},
+	{"/tagged", nil, "stored"},
+	{"/purged-by-tag", nil, "fetched"},
+	{"/purged-softly", nil, "fetched"},
+	{"/written", nil, "fetched"},
+}
+
+// hasCompressedCopy reports whether /text is sent from a stored copy in Brotli.
+func (n *fixtureNode) hasCompressedCopy(t *testing.T) bool {
+	header := n.send(t, "GET", "a.test", "/text", "Accept-Encoding", "br").Header
+	return header.Get("Content-Encoding") == "br" && header.Get("Content-Length") != "" &&
+		strings.Contains(header.Get("Cache-Status"), "; hit")
+}
+
+// wantFixtureResponses checks the responses that only the archives from release 0.12 on have.
+func (n *fixtureNode) wantFixtureResponses(t *testing.T) {
+	if !n.hasCompressedCopy(t) {
+		t.Error("the first request gets no compressed copy, want the stored one")
+	}
+	for _, c := range fixtureResponses {
+		if got := n.send(t, "GET", "a.test", c.path, c.header...).body; got != c.body {
+			t.Errorf("%s with %q: %.20q, want %.20q", c.path, c.header, got, c.body)
+		}
+	}
+	mustRun(t, n.program, "purge", "--wait", "--data", n.dataDir, "--group", "a.test", "tagged")
+	if got := n.body(t, "a.test", "/tagged"); got != "fetched" {
+		t.Errorf("after a purge of its stored tag, /tagged is %q, want it fetched", got)
+	}
 }
 
 // certificateStart returns when the certificate for fixtureName became valid, or the zero time if there is none.
@@ -95,10 +156,19 @@ func TestSaveData(t *testing.T) {
 	for _, path := range []string{"/kept", "/kept", "/purged", "/purged"} {
 		n.body(t, "a.test", path)
 	}
-	eventually(t, "both responses are on disk", func() bool {
-		return metricSum(t, n.node, "edge_store_objects", `tier="disk"`) >= 2
+	for _, c := range fixtureResponses {
+		n.send(t, "GET", "a.test", c.path, c.header...)
+	}
+	eventually(t, "the text has a compressed copy", func() bool { return n.hasCompressedCopy(t) })
+	eventually(t, "all objects are on disk", func() bool {
+		const others = 6 // /kept, /purged, the marker of /vary, two slices and the copy
+		return int(metricSum(t, n.node, "edge_store_objects", `tier="disk"`)) >= len(fixtureResponses)+others
 	})
 	mustRun(t, n.program, "purge", "--data", n.dataDir, "http://a.test/purged")
+	mustRun(t, n.program, "purge", "--data", n.dataDir, "--group", "a.test", "purged-by-tag")
+	mustRun(t, n.program, "purge", "--data", n.dataDir, "--soft", "http://a.test/purged-softly")
+	n.send(t, "POST", "a.test", "/written")
+	mustRun(t, n.program, "block", "--data", n.dataDir, "--for", "24h", "198.51.100.66")
 	n.signal(t, os.Interrupt)
 	n.wait(t)
 	mustRun(t, "tar", "-C", n.dataDir, "--exclude=admin.*", "--exclude=tls", "--exclude=reserve",
@@ -107,7 +177,7 @@ func TestSaveData(t *testing.T) {
 
 func TestDataOfEarlierReleasesOpens(t *testing.T) {
 	full(t)
-	for _, release := range []string{"0.2", "0.11"} {
+	for _, release := range []string{"0.2", "0.11", "0.12"} {
 		t.Run(release, func(t *testing.T) {
 			t.Parallel()
 			began := time.Now()
@@ -126,6 +196,9 @@ func TestDataOfEarlierReleasesOpens(t *testing.T) {
 				if got := n.body(t, "a.test", path); got != want {
 					t.Errorf("%s: %q, want %q", path, got, want)
 				}
+			}
+			if release != "0.2" && release != "0.11" {
+				n.wantFixtureResponses(t)
 			}
 			n.wantPages(t, "/", "200 two", "/docs/", "200 docs")
 			n.publish(t, 0, "--rollback")

@@ -1,7 +1,10 @@
 package history
 
 import (
+	"os/exec"
+	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 )
@@ -27,5 +30,28 @@ func TestProblemOfRelease012ContinuesUnderItsCode(t *testing.T) {
 	}}
 	if diff := cmp.Diff(want, joinProblems(all)); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
+	}
+}
+
+func TestHistoryOfRelease012Opens(t *testing.T) {
+	data := t.TempDir()
+	unpack := exec.Command("tar", "-C", data, "--no-same-owner",
+		"-xzf", "../../e2e/testdata/released/0.12.tar.gz", "./history")
+	if out, err := unpack.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	p := newProcess(t, filepath.Join(data, "history"))
+	p.now = func() time.Time { return time.Date(2027, time.January, 9, 0, 0, 0, 0, time.UTC) }
+	q := allTime()
+	q.Since = p.now().Add(-day)
+	q.Until = p.now()
+	r := p.Report(t.Context(), q)
+	check(t, "hosts", r.Hosts, []Host{{"a.test", Counts{Requests: 14, Hits: 3, Bytes: 6107}}})
+	check(t, "origins", r.Origins, []Origin{{Name: "web", Requests: 11, Bytes: 2105070}})
+	check(t, "clients", r.Top["client-bytes"], []Row{{Key: "127.0.0.1", Count: 6107}})
+	check(t, "unreadable records", r.Nodes[0].Unreadable, 0)
+	check(t, "events", len(r.Events), 2)
+	if len(r.Problems) != 1 || r.Problems[0].What != "no ACME certificate for www.single.example" {
+		t.Errorf("the problems are %+v, want the missing certificate", r.Problems)
 	}
 }

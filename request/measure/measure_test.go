@@ -3,6 +3,8 @@ package measure
 import (
 	"fmt"
 	"net/netip"
+	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -256,6 +258,28 @@ func TestDigestAndKeyAreStable(t *testing.T) {
 		if s.Digest() != digest || m.key() != key {
 			t.Errorf(`digest %s and key %s, want %s and %s: give a new field the tag json:",omitzero"`,
 				s.Digest(), m.key(), digest, key)
+		}
+	})
+}
+
+func TestBlockOfRelease012Applies(t *testing.T) {
+	data := t.TempDir()
+	unpack := exec.Command("tar", "-C", data, "--no-same-owner",
+		"-xzf", "../../e2e/testdata/released/0.12.tar.gz", "./cluster/facts")
+	if out, err := unpack.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		<-time.After(time.Until(time.Date(2027, time.January, 9, 0, 0, 0, 0, time.UTC))) // before the block expires
+		facts, err := cluster.OpenLocalFacts("n1", filepath.Join(data, "cluster", "facts"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		s := Open(facts)
+		for client, want := range map[string]int{"198.51.100.66": 403, "198.51.100.67": 0} {
+			if got := s.Apply(request("GET a.test "+client+" curl", new(route.Route))).Status; got != want {
+				t.Errorf("%s: status %d, want %d", client, got, want)
+			}
 		}
 	})
 }
