@@ -32,17 +32,22 @@ type Converter interface {
 // ImageStats counts conversions.
 type ImageStats struct {
 	// The results of jobs.
-	Converted, NoGain, Unfit, LowMemory, Failed, Dropped atomic.Uint64
+	Converted, Received, NoGain, Unfit, LowMemory, Failed, Dropped atomic.Uint64
 
 	Saved     atomic.Uint64 `metric:"edge_images_saved_bytes_total" help:"Bytes saved, counted once per copy."`
 	Originals atomic.Uint64 `metric:"edge_images_originals_total" help:"Originals sent for a missing copy."`
+
+	NotReceived atomic.Uint64 `metric:"edge_images_not_received_total" help:"Copies that the owner did not supply when it was asked."`
 }
 
 // conversions is the cache's state for images.
 type conversions struct {
 	Converter
-	queue *compress.Queue
-	stats ImageStats
+	// queue has the jobs for this node's visitors and preloads. A job that gets no copy from an owner waits for workers,
+	// as the requests of other nodes do. No job in workers waits for another node, so two nodes cannot block each other.
+	queue, workers *compress.Queue
+	owners         ImageOwners // nil without a cluster
+	stats          ImageStats
 	// failures has recent temporary failures for Explain, by the hash of the copy's key.
 	failures [256]atomic.Pointer[conversionFailure]
 	warnedAt atomic.Pointer[time.Time]
@@ -69,6 +74,7 @@ func (cs *copies) conversionJob(r *message.Request, p *policy.Response, recipe *
 	key := cs.copyKey(r, p, recipe.Name)
 	return compress.Job{
 		Key: buffers.UnsafeString(r.KeyBuffer), Salt: p.Salt(), CopyKey: key.Text, Recipe: recipe, Host: r.Route.Host,
+		Origin: r.Route.Origin, MayAskOwner: mayAskOwner(r),
 	}, key.Hash.Lo
 }
 
@@ -105,7 +111,19 @@ func (cs *copies) convertPreloaded(
 	return count
 }
 
-// convertStored runs a job, and counts its result.
+// obtainCopy runs a job of the queue.
+func (cs *copies) obtainCopy(ctx context.Context, job compress.Job) {
+	if !cs.receiveCopy(ctx, job) {
+		cs.awaitConversion(ctx, job)
+	}
+}
+
+// awaitConversion has this node convert an image, once for all concurrent callers.
+func (cs *copies) awaitConversion(ctx context.Context, job compress.Job) {
+	cs.images.workers.Run(ctx, job, cs.objects.key(job.CopyKey).Hash.Lo)
+}
+
+// convertStored runs a job of the workers, and counts its result.
 func (cs *copies) convertStored(ctx context.Context, job compress.Job) {
 	if cs.retired.Load() {
 		return

@@ -64,7 +64,7 @@ var comboOutcomes = func() map[string]func(*comboVisit, *comboResponse) bool {
 
 func wantComboCoverage(t *testing.T, coverage *counterMap) {
 	want := []string{"requests", "reload", "restart", "tunnel", "dcz", "fetch as a guest", "confirmation", checkExactlyOnce,
-		"ticket", "login service with try", "limited token on 1 nodes", "limited token on 3 nodes"}
+		"ticket", "login service with try", "limited token on 1 nodes", "limited token on 3 nodes", "image copy from an owner"}
 	for _, request := range []string{"origin request", "upload to an origin with both versions"} {
 		want = append(want, request+" over HTTP/1.1", request+" over HTTP/2.0")
 	}

@@ -61,13 +61,19 @@ func probeImages(d dice, s *comboSite) {
 		isImage: true, requiredRights: passwordRight, reads: readsHeader("X-Tenant"),
 		beforeProbes: func(scenario *comboScenario) {
 			for _, kind := range []string{"URL purge", "tag purge", "soft purge"} {
-				awaitCopies(scenario, tenantA)
+				for scenario.nodeIndex = range s.round.nodes { // all but the owner ask it for the copies
+					awaitCopies(scenario, tenantA)
+				}
 				scenario.send(formsOf(tenantB)...)
 				scenario.send(formsOf(guestC.with("X-Tenant", "a"))...)
 				scenario.purgeBy(kind)
 				everyWidth := func(*comboVisit, *comboDocument) bool { return true }
 				s.round.oracle.recordPurge(s, comboPurge{kind, s.version.Load(), everyWidth})
 				scenario.send(formsOf(tenantA)...)
+			}
+			for _, n := range s.round.nodes {
+				received := metricSum(s.round.t, n.node, "edge_images_total", `result="received"`)
+				s.round.coverage.get("image copy from an owner").Add(int64(received))
 			}
 		},
 	})

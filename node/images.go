@@ -43,9 +43,10 @@ func (n *node) logImageWarnings(cfg *config.Config) {
 
 func (emit emitter) images(s *cache.ImageStats, cpu time.Duration) {
 	result := func(name string, count uint64) {
-		emit.counter(imagesMetric, "Image conversions.", count, admin.Label{Name: "result", Value: name})
+		emit.counter(imagesMetric, "Jobs that convert an image, or get the copy from its owner.", count, admin.Label{Name: "result", Value: name})
 	}
 	result("converted", s.Converted.Load())
+	result("received", s.Received.Load())
 	result("no_gain", s.NoGain.Load())
 	result("unfit", s.Unfit.Load())
 	result("low_memory", s.LowMemory.Load())

@@ -64,6 +64,13 @@ func (v Verdict) Error() string {
 	return fmt.Sprintf("reason %d of a later release", v)
 }
 
+// HoldsOnEveryNode reports whether v is known to follow from the image alone. A node with more memory or a faster CPU
+// may convert an image that is TooLarge or TooSlow here.
+func (v Verdict) HoldsOnEveryNode() bool {
+	_, known := verdictTexts[v]
+	return known && v != TooLarge && v != TooSlow
+}
+
 // Request is what a worker reads, in the machine's byte order. The original follows it.
 type Request struct {
 	WebP          bool

@@ -38,6 +38,24 @@ func TestEveryNodeConvertsAnImage(t *testing.T) {
 	})
 }
 
+func TestOwnerPreloadsAnImageFirst(t *testing.T) {
+	withFixture(t, func(b *fixture) {
+		b.convertImagesBelow("/photos/*")
+		b.cfg.Nodes = func() (nodes []Node) {
+			for _, name := range []string{"a", "b", "c"} {
+				nodes = append(nodes, Node{Name: name, Site: "fra", Serving: true, SharesCache: true})
+			}
+			return nodes
+		}
+		b.cfg.Owner = func(string, *message.Request) string { return "c" }
+		r, _ := b.newRequest(task{URL: "https://a.test/photos/a.jpg"})
+		run := &siteRun{Job: &Job{preloader: b.Preloader}, site: &Site{Name: "fra"}}
+		if got := fmt.Sprint(run.nodesFor(r)); got != "[c b a]" {
+			t.Errorf("got %s, want all nodes, with c first", got)
+		}
+	})
+}
+
 func TestImagesAreRequestedAsBrowsersDo(t *testing.T) {
 	withFixture(t, func(b *fixture) {
 		b.convertImagesBelow("/photos/*")

@@ -13,6 +13,7 @@ import (
 
 	"edgecdn/cache"
 	"edgecdn/internal/unit"
+	"edgecdn/request/message"
 )
 
 const (
@@ -117,11 +118,7 @@ func (s *siteRun) loadOnce(ctx context.Context, url string) (worst cache.Preload
 		return cache.Preloaded{Failure: err.Error()}, ""
 	}
 	worst = cache.Preloaded{Failure: errNoNode.Error(), Retry: true}
-	owner := s.preloader.cfg.Owner(s.site.Name, r)
-	if namesImage(r.Route, r.Path()) {
-		owner = "" // each node makes its own copies
-	}
-	for i, node := range s.targetNodes(owner) {
+	for i, node := range s.nodesFor(r) {
 		result := s.preloader.loadOnNode(ctx, node, t, s.addBytes)
 		s.update(func() {
 			s.site.ImageCopies.Stored += result.ImageCopies.Stored
@@ -132,6 +129,20 @@ func (s *siteRun) loadOnce(ctx context.Context, url string) (worst cache.Preload
 		}
 	}
 	return worst, worstNode
+}
+
+// nodesFor returns the nodes that must store r's response, in order. Each node stores the copies of an image. The owner
+// comes first, so that it has the original when the others ask it for those copies.
+func (s *siteRun) nodesFor(r *message.Request) []string {
+	owner := s.preloader.cfg.Owner(s.site.Name, r)
+	if !namesImage(r.Route, r.Path()) {
+		return s.targetNodes(owner)
+	}
+	nodes := s.targetNodes("")
+	if i := slices.Index(nodes, owner); i > 0 {
+		nodes[0], nodes[i] = nodes[i], nodes[0]
+	}
+	return nodes
 }
 
 // addBytes counts fetched bytes, and stops the site when they exceed its limit.
