@@ -31,9 +31,10 @@ type nodeUse struct {
 
 // A decodedNode is the result of a node's first use.
 type decodedNode struct {
-	value      reflect.Value
-	path       string
-	valueCount int // what each later use counts toward valuesMax
+	value        reflect.Value
+	path         string
+	valueCount   int // what each later use counts toward valuesMax
+	variableUses []variableUse
 }
 
 // decodeOnce calls decode for a list or map, unless an earlier use of n has given a result.
@@ -43,10 +44,16 @@ func (d *decoder) decodeOnce(n *yaml.Node, path string, out reflect.Value, decod
 		out.Set(first.value)
 		d.firstUses[path] = first.path
 		d.countValues(first.valueCount, n, path)
+		for _, use := range first.variableUses {
+			use.site = d.site
+			use.key = path + strings.TrimPrefix(use.key, first.path)
+			d.variableUses = append(d.variableUses, use)
+		}
 		return
 	}
 	problemsBefore := len(d.problems) + d.omittedProblems
 	countBefore := d.valueCount - d.longListValueCount
+	usesBefore := len(d.variableUses)
 	decode(n, path, out)
 	count := d.valueCount - d.longListValueCount - countBefore
 	if isLongList(path) {
@@ -54,7 +61,7 @@ func (d *decoder) decodeOnce(n *yaml.Node, path string, out reflect.Value, decod
 		count = 0
 	}
 	if len(d.problems)+d.omittedProblems == problemsBefore { // each use must mark its own failed paths
-		d.decoded[use] = decodedNode{reflect.ValueOf(out.Interface()), path, count}
+		d.decoded[use] = decodedNode{reflect.ValueOf(out.Interface()), path, count, d.variableUses[usesBefore:]}
 	}
 }
 

@@ -52,6 +52,9 @@ type decoder struct {
 	keys               []string // of the blocks around the current value
 	decoded            map[nodeUse]decodedNode
 	longListValueCount int // the part of valueCount that later uses do not repeat
+
+	site         string // the path of the host, origin, stream or zone around the current value, or ""
+	variableUses []variableUse
 }
 
 func newDecoder(name string, env func(string) (string, bool)) *decoder {
@@ -220,9 +223,14 @@ func (d *decoder) decode(n *yaml.Node, path string, out reflect.Value) {
 	}
 	switch out.Kind() {
 	case reflect.Struct:
+		outer := d.site
+		if slices.Contains(siteTypes, out.Type()) {
+			d.site = path
+		}
 		if d.expectKind(n, line, path, yaml.MappingNode) {
 			d.decodeStruct(n, path, out, make(map[string]int))
 		}
+		d.site = outer
 	case reflect.Map:
 		if d.expectKind(n, line, path, yaml.MappingNode) {
 			d.decodeOnce(n, path, out, d.decodeMap)

@@ -29,8 +29,13 @@ func (d *decoder) decodeScalar(n *yaml.Node, line int, path string, out reflect.
 		text = inner
 	}
 	written := text
-	text, secrets, err := expandVariables(text, d.env)
-	d.addSecretValues(secrets...)
+	text, files, err := expandVariables(text, d.env)
+	for _, file := range files {
+		d.addSecretValues(file.value)
+	}
+	if d.noteVariableFiles(files, line, path) && isUnreadable(err) {
+		return // see closeSites
+	}
 	if err != nil && d.usesStandIns {
 		if !strings.HasPrefix(path, "hosts[") && !strings.HasPrefix(path, "include[") {
 			d.lacksVariable = true
@@ -45,7 +50,7 @@ func (d *decoder) decodeScalar(n *yaml.Node, line int, path string, out reflect.
 		d.decodeError(line, path, "%s", err)
 		return
 	}
-	if len(secrets) > 0 {
+	if len(files) > 0 {
 		d.secretPaths[path] = true
 	}
 	secret := secretIn(path, text)

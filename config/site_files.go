@@ -9,37 +9,68 @@ import (
 	"os"
 	"slices"
 	"syscall"
+
+	"edgecdn/dnsgeo"
 )
 
-// SiteFiles returns the files and directories of hosts, origins and certificates, each with the indexes of the hosts
-// that need it. A certificate has no hosts, because only its content tells its names. The first call takes about as long
-// as a walk over all routes. The result must not be changed.
-func (c *Config) SiteFiles() map[string][]int { return c.siteFiles() }
+// SiteFiles returns the files and directories of hosts, origins, streams, zones and certificates, each with the names
+// of the sites that need it. A certificate has no sites, because only its content tells its names. The first call takes
+// about as long as a walk over all routes. The result must not be changed.
+func (c *Config) SiteFiles() map[string][]string { return c.siteFiles() }
 
-func (c *Config) findSiteFiles() map[string][]int {
-	hostsByPath := map[string][]int{}
+func (c *Config) findSiteFiles() map[string][]string {
+	sitesByPath := map[string][]string{}
+	add := func(site string, paths []string) {
+		for _, path := range slices.Compact(slices.Sorted(slices.Values(paths))) {
+			sitesByPath[path] = append(sitesByPath[path], site)
+		}
+	}
+	variableFiles := map[string][]string{}
+	for _, use := range c.variableUses {
+		variableFiles[use.site] = append(variableFiles[use.site], use.file)
+	}
 	for _, pair := range c.Server.TLS.Certificates {
-		hostsByPath[pair.Cert] = nil
-		hostsByPath[pair.Key] = nil
+		sitesByPath[pair.Cert] = nil
+		sitesByPath[pair.Key] = nil
 	}
 	filesByOrigin := map[string][]string{}
 	for name, o := range c.Origins {
-		filesByOrigin[name] = o.Files()
+		filesByOrigin[name] = append(o.Files(), variableFiles[joinPath("origins", name)]...)
 		for _, path := range filesByOrigin[name] {
-			hostsByPath[path] = nil
+			sitesByPath[path] = nil
 		}
 	}
 	for i := range c.Hosts {
-		paths := slices.Collect(c.Hosts[i].Files)
-		for _, name := range c.Hosts[i].OriginNames() {
+		h := &c.Hosts[i]
+		paths := append(slices.Collect(h.Files), variableFiles[hostPath(i)]...)
+		for _, name := range h.OriginNames() {
 			paths = append(paths, filesByOrigin[name]...)
 		}
-		slices.Sort(paths)
-		for _, path := range slices.Compact(paths) {
-			hostsByPath[path] = append(hostsByPath[path], i)
+		if len(h.Names) > 0 { // closeSites comes before the validation
+			add(h.Names[0], paths)
 		}
 	}
-	return hostsByPath
+	add("the ACME client", c.Server.TLS.ACME.Files())
+	for _, name := range slices.Sorted(maps.Keys(c.Streams)) {
+		add("the stream "+name, variableFiles[joinPath("streams", name)])
+	}
+	for i, zone := range c.zones() {
+		add("the DNS zone "+zone.Name, append(zone.Files(), variableFiles[zonePath(i)]...))
+	}
+	return sitesByPath
+}
+
+// HasSeveralSites reports whether the node serves more than a site that needs some file. Zones count only for a zone's
+// file: a node should not send visitors to itself if its only host fails.
+func (c *Config) HasSeveralSites(file string) bool {
+	sites := 0
+	if !c.dnsOnly {
+		sites = len(c.Hosts) + len(c.Streams)
+	}
+	if slices.ContainsFunc(c.zones(), func(z dnsgeo.Zone) bool { return slices.Contains(z.Files(), file) }) {
+		sites += len(c.zones())
+	}
+	return sites > 1
 }
 
 // CheckNewSiteFiles returns an error if the configuration on disk names a site's file that cannot be read, and that

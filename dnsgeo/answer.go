@@ -59,6 +59,9 @@ func (s *snapshot) answer(q *query) (*dns.Msg, resolution) {
 	if res.zone == nil {
 		return s.withOPT(q, m, dns.RcodeRefused, 0), res
 	}
+	if res.zone.fails() {
+		return s.withOPT(q, m, dns.RcodeServerFailure, 0), res
+	}
 	s.resolve(q, m, &res)
 	rcode := dns.RcodeSuccess
 	switch res.kind {

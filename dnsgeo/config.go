@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"edgecdn/internal/listen"
+	"edgecdn/internal/sitefile"
 )
 
 // Config configures the DNS server: its zones, client locations and node health.
@@ -43,6 +44,8 @@ type Config struct {
 	Secrets [][]byte `yaml:"-"`
 	// Sockets carries the listeners across a restart. It may be nil.
 	Sockets *listen.Sockets `yaml:"-"`
+	// Tolerance lets a zone fail alone if its file or keys cannot be used. It may be nil.
+	Tolerance sitefile.Tolerance `yaml:"-"`
 }
 
 // Zone configures one authoritative zone.
@@ -68,6 +71,9 @@ type Zone struct {
 	DNSSEC DNSSEC `yaml:"dnssec"`
 	// Names whose A, AAAA, HTTPS and SVCB records point to the nearest nodes.
 	Dynamic []Dynamic `yaml:"dynamic"`
+
+	// IsClosed is set if only the zone's name is known. Its queries get SERVFAIL.
+	IsClosed bool `yaml:"-"`
 }
 
 // Dynamic configures a name whose records point to the nearest nodes.

@@ -23,7 +23,7 @@ func (z *zone) addKeys(cfg *DNSSEC) error {
 	}
 	keys, err := ReadKeys(cfg.Keys, z.apex)
 	if err != nil {
-		return err
+		return keyFileError{err}
 	}
 	z.signer = newSigner(z.apex, keys, cfg.Validity, nil)
 	for _, qtype := range keyTypes {

@@ -81,10 +81,16 @@ func readClient(client string) (netip.Prefix, error) {
 // findDynamic returns the dynamic name that matches name, which may be a wildcard. For "", it returns
 // the first one.
 func (z *zones) findDynamic(name string) (*dynamicName, error) {
+	name = typed.Host(name)
+	for _, zone := range z.byApex {
+		isWanted := (name == "" && len(z.dynamicNames) == 0) || zone == z.find(canonical(name))
+		if isWanted && zone.fails() {
+			return nil, fmt.Errorf("the zone %s lacks a file: see edge status", zone.apex)
+		}
+	}
 	if len(z.dynamicNames) == 0 {
 		return nil, fmt.Errorf("no dynamic name is configured: add one under dns.zones[].dynamic")
 	}
-	name = typed.Host(name)
 	if name == "" {
 		return z.dynamicNames[0], nil
 	}

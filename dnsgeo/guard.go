@@ -163,7 +163,7 @@ func (c *Config) usesRandomSecret() bool { return len(c.Secrets) == 0 && c.Cooki
 func (r *Responder) carryOverState(z, prev *zones, randomSecret bool) {
 	for _, zone := range z.byApex {
 		zone.stats = r.stats.zone(zone.apex)
-		if zone.signer != nil {
+		if zone.signer != nil && zone.signer.cache != r.signatures { // a kept zone's signer is in use
 			zone.signer.cache = r.signatures
 		}
 	}

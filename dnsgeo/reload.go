@@ -62,10 +62,13 @@ func (r *Responder) reloadZones() {
 		if !old.fileChanges.ChangedAndStable() {
 			continue
 		}
-		next, err := compileZone(old.cfg, old)
+		next, err := loadZone(old.cfg, old, nil)
 		if err != nil {
 			r.stats.RereadFailures.Add(1)
-			r.log.Error("cannot reload a zone's file or keys: the previous zone stays active", "zone", apex, "err", err)
+			r.log.Error("cannot reload a zone's file or keys: the zone stays as it is", "zone", apex, "err", err)
+			if old.fault != nil {
+				r.replaceZone(old, old.withError(err))
+			}
 			continue
 		}
 		next.id, next.stats = old.id, old.stats

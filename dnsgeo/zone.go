@@ -14,6 +14,7 @@ import (
 	"github.com/miekg/dns"
 
 	"edgecdn/internal/filechange"
+	"edgecdn/internal/sitefile"
 	"edgecdn/internal/textfile"
 )
 
@@ -44,6 +45,7 @@ type zone struct {
 	cfg         *Zone
 	fileChanges *filechange.Detector // the zone file and the keys
 	fileRecords int                  // number of records in the zone file
+	fault       *sitefile.Fault      // set if the zone fails, or keeps its last content, for lack of a file
 	warnings    warnings
 }
 
@@ -105,7 +107,7 @@ func compile(cfg *Config, prev *zones) (*zones, error) {
 		prev = new(zones)
 	}
 	for i := range cfg.Zones {
-		compiled, err := compileZone(&cfg.Zones[i], prev.byApex[domainName(cfg.Zones[i].Name)])
+		compiled, err := loadZone(&cfg.Zones[i], prev.byApex[domainName(cfg.Zones[i].Name)], cfg.Tolerance)
 		if err != nil {
 			return nil, fmt.Errorf("zone %s: %w", cfg.Zones[i].Name, err)
 		}
@@ -140,7 +142,6 @@ func compileZone(cfg *Zone, prev *zone) (*zone, error) {
 	if canonical(cfg.Name) != z.apex {
 		z.warnings.add("the zone name is read as %s", z.apex)
 	}
-	z.fileChanges = filechange.New(cfg.File, cfg.DNSSEC.Keys)
 	records, err := z.readRecords(cfg)
 	if err != nil {
 		return nil, err

@@ -5,6 +5,7 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"log/slog"
 	"os"
@@ -15,6 +16,7 @@ import (
 	"edgecdn/admin"
 	"edgecdn/config"
 	"edgecdn/dnsgeo"
+	"edgecdn/internal/sitefile"
 )
 
 // runDNSOnly serves DNS until ctx ends or a new process takes over.
@@ -26,8 +28,9 @@ func (n *node) runDNSOnly(ctx context.Context, _ *config.Config, hangups <-chan 
 
 // dnsConfig returns the dns section of cfg with the cluster's secrets added, so that all responders of
 // a cluster accept each other's DNS cookies.
-func dnsConfig(cfg *config.Config) dnsgeo.Config {
+func dnsConfig(cfg *config.Config, tolerance sitefile.Tolerance) dnsgeo.Config {
 	c := *cfg.DNS
+	c.Tolerance = tolerance
 	for _, secret := range cfg.Cluster.Secrets {
 		c.Secrets = append(c.Secrets, []byte(secret))
 	}
@@ -44,14 +47,19 @@ func CheckDNS(cfg *config.Config) (warnings []string, err error) {
 	if cfg.DNS == nil || len(cfg.DNS.Listen) == 0 {
 		return nil, nil
 	}
-	responder, err := dnsgeo.New(dnsConfig(cfg), slog.New(slog.DiscardHandler))
+	responder, err := dnsgeo.New(dnsConfig(cfg, sitefile.Fault.IsUnreadable), slog.New(slog.DiscardHandler))
 	if errors.Is(err, fs.ErrNotExist) {
 		return []string{err.Error()}, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	warnings = responder.Warnings()
+	for f := range responder.FileFaults() {
+		sites := firstSites(cfg.SiteFiles()[f.Path])
+		warning := fmt.Sprintf("%v: a node that starts without this file cannot serve %s", f.Err, sites)
+		warnings = append(warnings, warning)
+	}
+	warnings = append(warnings, responder.Warnings()...)
 	steers := slices.ContainsFunc(cfg.DNS.Zones, func(z dnsgeo.Zone) bool { return len(z.Dynamic) > 0 })
 	if private := privateAddressWarning(&cfg.Cluster, cfg.Node, configuredAddresses(cfg)); steers && private != "" {
 		warnings = append(warnings, private)
@@ -64,7 +72,7 @@ func (n *node) bindDNS(cfg *config.Config) error {
 	if cfg.DNS == nil || len(cfg.DNS.Listen) == 0 {
 		return nil
 	}
-	dns := dnsConfig(cfg)
+	dns := dnsConfig(cfg, n.routes.siteFiles.allows)
 	dns.Nodes, dns.Check, dns.Sockets = n.membersAsDNSNodes, checkNode, &n.restarts.sockets
 	responder, err := dnsgeo.New(dns, n.log)
 	if err != nil {
@@ -86,7 +94,7 @@ func (n *node) applyDNS(next *config.Config) error {
 	if n.dns == nil || next.DNS == nil {
 		return nil
 	}
-	return n.dns.Apply(dnsConfig(next))
+	return n.dns.Apply(dnsConfig(next, n.routes.siteFiles.allows))
 }
 
 // runDNS answers queries until ctx ends or the node goes out of service.

@@ -43,8 +43,7 @@ func toleranceAtStart(cfg *config.Config, isRestart bool) sitefile.Tolerance {
 		if isRestart && !f.IsUnreadable() {
 			return false
 		}
-		hasOtherSites := len(cfg.Hosts)+len(cfg.Streams) > 1
-		return hasOtherSites || f.HasSubstitute
+		return cfg.HasSeveralSites(f.Path) || f.HasSubstitute
 	}
 }
 
@@ -58,11 +57,28 @@ func toleranceAtReload(active *config.Config, known faultsByPath) sitefile.Toler
 	}
 }
 
-// siteFileFaults returns the files that the node does without.
-func (n *node) siteFileFaults() faultsByPath {
-	all := slices.Collect(n.routes.current().FileFaults())
-	all = slices.AppendSeq(all, n.origin.FileFaults())
-	all = slices.AppendSeq(all, n.server.FileFaults())
+// checkVariables returns an error if next closes a site for lack of a variable's file that t does not allow.
+func (t *siteFileTolerance) checkVariables(next *config.Config) error {
+	for f := range next.VariableFaults {
+		if !t.allows(f) {
+			return f.Err
+		}
+	}
+	return nil
+}
+
+// siteFileFaults returns the files that the node does without, now that it runs cfg.
+func (n *node) siteFileFaults(cfg *config.Config) faultsByPath {
+	all := slices.Collect(cfg.VariableFaults)
+	if n.dns != nil {
+		all = slices.AppendSeq(all, n.dns.FileFaults())
+	}
+	if !n.dnsOnly {
+		all = slices.AppendSeq(all, n.routes.current().FileFaults())
+		all = slices.AppendSeq(all, n.origin.FileFaults())
+		all = slices.AppendSeq(all, n.server.FileFaults())
+		all = slices.AppendSeq(all, n.certs.FileFaults)
+	}
 	faults := faultsByPath{}
 	for _, f := range all {
 		if known, ok := faults[f.Path]; !ok || known.HasSubstitute {
@@ -73,16 +89,16 @@ func (n *node) siteFileFaults() faultsByPath {
 }
 
 func (n *node) logSiteFileFaults(cfg *config.Config) {
-	for _, p := range siteFileProblems(cfg, n.siteFileFaults()) {
+	for _, p := range n.siteFileProblems(cfg) {
 		n.log.Error(p.What, "detail", p.Detail)
 	}
 }
 
-func siteFileProblems(cfg *config.Config, faults faultsByPath) (all []view.Problem) {
+func (n *node) siteFileProblems(cfg *config.Config) (all []view.Problem) {
+	faults := n.siteFileFaults(cfg)
 	for _, path := range slices.Sorted(maps.Keys(faults)) {
 		f := faults[path]
-		hosts := cfg.SiteFiles()[path]
-		sites := cmp.Or(siteNames(cfg, hosts), "the sites that use it")
+		sites := cmp.Or(firstSites(cfg.SiteFiles()[path]), "the sites that use it")
 		kind := siteFileUnusable
 		effect := "requests of " + sites + " that need it fail"
 		if f.HasSubstitute {
@@ -94,14 +110,10 @@ func siteFileProblems(cfg *config.Config, faults faultsByPath) (all []view.Probl
 	return all
 }
 
-// siteNames lists the first names of some hosts.
-func siteNames(cfg *config.Config, hosts []int) string {
-	var names []string
-	for _, i := range hosts[:min(len(hosts), sitesNamedMax)] {
-		names = append(names, cfg.Hosts[i].Names[0])
-	}
-	text := strings.Join(names, ", ")
-	if more := len(hosts) - len(names); more > 0 {
+// firstSites lists at most sitesNamedMax sites, and counts the others.
+func firstSites(names []string) string {
+	text := strings.Join(names[:min(len(names), sitesNamedMax)], ", ")
+	if more := len(names) - sitesNamedMax; more > 0 {
 		text += fmt.Sprintf(" and %d more", more)
 	}
 	return text

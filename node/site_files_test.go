@@ -1,6 +1,7 @@
 package node
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -9,6 +10,7 @@ import (
 
 	"edgecdn/admin/view"
 	"edgecdn/internal/sitefile"
+	"edgecdn/request/route"
 )
 
 const sitesWithFiles = `
@@ -174,5 +176,152 @@ func TestToleranceAtStart(t *testing.T) {
 		t.Error("a restart replaces a process that still has the file's content")
 	case toleranceAtStart(&single, false)(missing):
 		t.Error("a node starts although its only site lacks a file")
+	}
+}
+
+const sitesWithVariables = `
+origins:
+  web: {url: WEB}
+  own: {url: "${OWN}"}
+hosts:
+  - {names: ["*"], origin: web}
+  - {names: [own.test], origin: own}
+  - {names: [users.test], origin: web, routes: [{path: /staff/*, access: {users: {alice: "${HASH}"}}}]}
+  - {names: [signed.test], origin: web, access: {signed: {secrets: ["${LINKS}"], signature: query.link}}}`
+
+// setVariableFiles points variables to files that do not exist yet. The returned function writes them.
+func setVariableFiles(t *testing.T) (dir string, write func()) {
+	dir = t.TempDir()
+	values := map[string]string{
+		"OWN": startScriptedOrigin(t, "own"), "HASH": aliceHash, "LINKS": strings.Repeat("s", 32),
+	}
+	for name := range values {
+		t.Setenv(name+"_FILE", filepath.Join(dir, name))
+	}
+	return dir, func() {
+		for name, value := range values {
+			if err := os.WriteFile(filepath.Join(dir, name), []byte(value), 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+}
+
+// criticalDetail returns the detail of the critical problem of a file, or "".
+func (s *ruleSite) criticalDetail(path string) string {
+	for _, p := range s.problems() {
+		if p.Level == view.Critical && strings.HasSuffix(p.What, path) {
+			return p.Detail
+		}
+	}
+	return ""
+}
+
+func TestMissingVariableFilesFailOnlyTheirSites(t *testing.T) {
+	dir, write := setVariableFiles(t)
+	s := startRuleSite(t, sitesWithVariables)
+	wantClosed := func() {
+		t.Helper()
+		s.expect("other.test", "GET / > 200")
+		for variable, host := range map[string]string{"OWN": "own.test", "HASH": "users.test", "LINKS": "signed.test"} {
+			s.expect(host, "GET / > 503", "POST /a > 503", "GET /staff/a > 503", "GET /staff/a"+aliceAuthHeader+" > 503",
+				"GET /x/../staff/a > 503", "GET /staff/a | Cache-Control: only-if-cached > 503")
+			detail := s.criticalDetail(filepath.Join(dir, variable))
+			if !strings.Contains(detail, host) || !strings.Contains(detail, variable+"_FILE") {
+				t.Errorf("the problem of %s is %q, want the variable and %s", variable, detail, host)
+			}
+		}
+		e := s.explainer().explain(view.ExplainQuery{URL: "http://users.test/"})
+		if text := fmt.Sprint(e); !strings.Contains(text, route.LacksFile) || strings.Contains(text, "rules[") {
+			t.Errorf("the explanation is %s, want the cause and no rule", text)
+		}
+		if got := s.routes.maskSignatures("/a?link=0123"); strings.Contains(got, "0123") {
+			t.Errorf("a valid link would be logged as %s", got)
+		}
+	}
+	wantClosed()
+	s.mustReload()
+
+	write()
+	s.mustReload()
+	s.expect("own.test", "GET / > 200")
+	s.expect("users.test", "GET /staff/a > 401", "GET /staff/a"+aliceAuthHeader+" > 200")
+	s.expect("signed.test", "GET / > 403")
+	if detail := s.criticalDetail(filepath.Join(dir, "HASH")); detail != "" {
+		t.Errorf("a problem remains: %s", detail)
+	}
+
+	if err := os.RemoveAll(dir); err != nil {
+		t.Fatal(err)
+	}
+	s.mustReload()
+	wantClosed()
+}
+
+func TestReloadRefusesANewVariableWithoutItsFile(t *testing.T) {
+	dir, write := setVariableFiles(t)
+	write()
+	t.Setenv("NEW_FILE", filepath.Join(dir, "mistyped"))
+	s := startRuleSite(t, sitesWithVariables)
+	s.save("${HASH}", "${NEW}")
+	if err := s.reload(t.Context()); err == nil || !strings.Contains(err.Error(), "mistyped") {
+		t.Errorf("got %v, want an error that names the file", err)
+	}
+	if err := s.reloader.CheckNewSiteFiles(); err == nil {
+		t.Error("a restart is not refused")
+	}
+	s.expect("users.test", "GET /staff/a"+aliceAuthHeader+" > 200")
+}
+
+const hostAndZone = `
+origins: {web: {url: WEB}}
+hosts: [{names: ["*"], origin: web}]
+dns: {listen: ["127.0.0.1:0"], zones: [{name: a.test, name_servers: [ns.test], file: DIR/a.zone}]}`
+
+func TestMissingZoneFileFailsOnlyItsZone(t *testing.T) {
+	s := startRuleSite(t, hostAndZone)
+	s.expect("a.test", "GET / > 200")
+	if detail := s.criticalDetail("/a.zone"); !strings.Contains(detail, "the DNS zone a.test") {
+		t.Errorf("the problem is %q, want the zone", detail)
+	}
+	warnings, err := CheckDNS(s.reloader.Current())
+	if err != nil || len(warnings) != 1 || !strings.Contains(warnings[0], "cannot serve the DNS zone a.test") {
+		t.Errorf("edge check: got %q and %v, want a warning that names the zone", warnings, err)
+	}
+	s.mustReload()
+	s.writeFiles("a.zone=www A 192.0.2.1")
+	s.mustReload()
+	if problems := s.fileProblems(); len(problems) > 0 {
+		t.Errorf("problems remain: %v", problems)
+	}
+
+	s.save("/a.zone", "/mistyped")
+	if err := s.reload(t.Context()); err == nil || !strings.Contains(err.Error(), "mistyped") {
+		t.Errorf("a reload with a wrong path: got %v, want an error that names it", err)
+	}
+	if err := s.reloader.CheckNewSiteFiles(); err == nil {
+		t.Error("a restart with a wrong path is not refused")
+	}
+}
+
+func TestMissingACMEFilesStopOnlyOrders(t *testing.T) {
+	for _, keys := range []string{"ca_root: DIR/file", "eab: {key_id: a, secret_file: DIR/file}"} {
+		s := startRuleSite(t, `
+server:
+  http: ["127.0.0.1:0"]
+  https: ["127.0.0.1:0"]
+  access_log: {format: off}
+  tls: {acme: {names: [b.example.com], ca: "https://127.0.0.1:9", `+keys+`}}
+origins: {web: {url: WEB}}
+hosts: [{names: [a.test], origin: web}, {names: [b.example.com], origin: web}]`)
+		s.mustReload()
+		s.expect("a.test", "GET / > 200")
+		if detail := s.criticalDetail("/file"); !strings.Contains(detail, "ACME") {
+			t.Errorf("%s: the problem is %q, want ACME", keys, detail)
+		}
+		s.save("/file", "/mistyped")
+		if err := s.reload(t.Context()); err == nil {
+			t.Errorf("%s: a reload with a wrong path was accepted", keys)
+		}
 	}
 }

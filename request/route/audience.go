@@ -27,6 +27,9 @@ func (t *Table) collectRestrictions(hosts []Host) {
 }
 
 func hashRestrictions(h *Host) string {
+	if h.IsClosed() {
+		return "closed" // it must not pass for a host without restrictions
+	}
 	all, restricted := []any{h.ClientCA}, h.ClientCA != ""
 	add := func(a Access, where any) {
 		if a.Deny, a.Rates = nil, nil; a.definesAllowedClients() {

@@ -131,9 +131,13 @@ func (f Fallback) warnLargePage(at string, r reporter) {
 // fixedResponse compiles r for the route rt. r's file must already have been read.
 func (p pageCache) fixedResponse(r *Respond, rt *Route) *FixedResponse {
 	a := &FixedResponse{Status: cmp.Or(r.Status, 200), Type: r.Type, Text: compileTemplate(r.Text, true)}
+	a.Reason = "response from a rule"
+	if r == lacksFileResponse {
+		a.Reason = LacksFile
+	}
 	page, ok := p[r.File]
 	if r.File != "" && (!ok || page.isOutdated || len(page.Body) > fixedBodyBytesMax) {
-		return p.fixedResponse(&Respond{Status: http.StatusServiceUnavailable, Text: LacksFile + "\n"}, rt)
+		return p.fixedResponse(lacksFileResponse, rt)
 	}
 	if !ok && r.Text == "" {
 		page, ok = rt.RefusalPage(a.Status)

@@ -101,6 +101,8 @@ type FixedResponse struct {
 	Status int
 	Type   string
 	Text   Template // escape placeholder values with AppendValue
+	// Reason says why the request is refused, if Status is an error.
+	Reason string
 
 	markup markup
 }

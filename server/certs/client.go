@@ -20,6 +20,7 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 
 	"edgecdn/internal/retryafter"
+	"edgecdn/internal/sitefile"
 )
 
 const (
@@ -69,6 +70,7 @@ type caSession struct {
 	*acme.Client
 	transport     http.RoundTripper
 	close         func()
+	fault         *sitefile.Fault
 	retryAfter    time.Time // the Retry-After of a 429 or 503 response
 	caUnavailable bool      // the last response was a 429 or 5xx
 	rateLimited   bool      // the last response was a 429
@@ -76,7 +78,7 @@ type caSession struct {
 
 func (c acmeClient) newSession(s *settings) *caSession {
 	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{RootCAs: s.roots}}
-	ca := &caSession{transport: transport, close: transport.CloseIdleConnections}
+	ca := &caSession{transport: transport, close: transport.CloseIdleConnections, fault: s.fault}
 	ca.Client = &acme.Client{
 		Directory: s.CA, UserAgent: "edge", HTTPClient: &http.Client{Transport: ca, Timeout: caRequestTimeout},
 		Logger: slog.New(quieterHandler{c.log.With("from", "acmez").Handler()}),
@@ -86,6 +88,9 @@ func (c acmeClient) newSession(s *settings) *caSession {
 
 // RoundTrip sends a request to the CA and records its availability.
 func (ca *caSession) RoundTrip(r *http.Request) (*http.Response, error) {
+	if ca.fault != nil {
+		return nil, ca.fault.Err
+	}
 	resp, err := ca.transport.RoundTrip(r)
 	if err != nil {
 		return nil, err

@@ -1,10 +1,17 @@
 package certs
 
 import (
+	"errors"
+	"io/fs"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"edgecdn/internal/sitefile"
 )
 
 func TestACMEValidation(t *testing.T) {
@@ -60,6 +67,23 @@ func TestBindingSecretFile(t *testing.T) {
 			t.Errorf("%q: %v", text, err)
 		} else if !valid && (!strings.Contains(err.Error(), "eab.secret_file: "+path) || strings.Contains(err.Error(), key[:4])) {
 			t.Errorf("%q: the error must name the file and not its content: %v", text, err)
+		}
+	}
+}
+
+// Without its root, the node would trust the system's roots. Without its secret, it would register another account.
+func TestNoRequestToTheCAWithoutItsFiles(t *testing.T) {
+	missing := filepath.Join(t.TempDir(), "missing")
+	for _, acme := range []ACME{{CARoot: missing}, {EAB: &EAB{KeyID: "id", SecretFile: missing}}} {
+		s, err := newSettings(Config{ACME: acme, Tolerance: sitefile.Fault.IsUnreadable}, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		ca := acmeClient{log: slog.New(slog.DiscardHandler)}.newSession(s)
+		_, err = ca.RoundTrip(httptest.NewRequest(http.MethodGet, "https://127.0.0.1:9/", nil))
+		ca.close()
+		if !errors.Is(err, fs.ErrNotExist) {
+			t.Errorf("got %v, want the error of the file", err)
 		}
 	}
 }

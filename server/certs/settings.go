@@ -19,6 +19,7 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 
 	"edgecdn/internal/pemfile"
+	"edgecdn/internal/sitefile"
 	"edgecdn/internal/textfile"
 )
 
@@ -29,6 +30,8 @@ type Config struct {
 	Share bool
 	// HostNames are the names under hosts.
 	HostNames []string
+	// Tolerance lets the node do without ACME.Files. It may be nil.
+	Tolerance sitefile.Tolerance
 }
 
 // settings is a prepared Config. It is immutable.
@@ -39,6 +42,7 @@ type settings struct {
 	roots          *x509.CertPool // nil means the system roots
 	// externalAccount is nil without EAB.
 	externalAccount *acme.EAB
+	fault           *sitefile.Fault // if set, every request to the CA fails
 	// names holds the names that are ordered and served. wildcardCoveredHosts holds the hosts under a
 	// wildcard in names. A covered host gets no new certificate, but an existing one is served and
 	// renewed until the wildcard has been issued.
@@ -67,6 +71,37 @@ func newSettings(cfg Config, hasFile func(name string) bool) (*settings, error) 
 	}
 	s.allNames = slices.AppendSeq(slices.Collect(maps.Keys(s.names)), maps.Keys(s.wildcardCoveredHosts))
 	method := fmt.Appendln(nil, s.CA, s.Email, s.Challenge, s.Delegate)
+	method, err := s.readFiles(method)
+	if err != nil {
+		fault := sitefile.NewFault(err, s.Files()...)
+		if !cfg.Tolerance.Allows(fault) {
+			return nil, err
+		}
+		s.fault = &fault
+		method = []byte("no orders") // so that no peer waits for this node, or for the retry of its failed orders
+	}
+	s.orderMethodHash = checksum(method)
+	if s.Ask != nil {
+		method = fmt.Appendln(method, s.Ask.Origin, s.Ask.Path)
+		s.askHash = checksum(method)
+	}
+	s.digest = checksum(fmt.Append(method, slices.Sorted(maps.Keys(s.names))))
+	return s, nil
+}
+
+// Files returns the paths of the files that requests to the CA need.
+func (a *ACME) Files() (paths []string) {
+	if a.CARoot != "" {
+		paths = append(paths, a.CARoot)
+	}
+	if a.EAB != nil {
+		paths = append(paths, a.EAB.SecretFile)
+	}
+	return paths
+}
+
+// readFiles sets the roots and the external account, and appends them to method.
+func (s *settings) readFiles(method []byte) ([]byte, error) {
 	if s.CARoot != "" {
 		roots, err := readRoots(s.CARoot)
 		if err != nil {
@@ -86,13 +121,14 @@ func newSettings(cfg Config, hasFile func(name string) bool) (*settings, error) 
 		s.externalAccount = &acme.EAB{KeyID: s.EAB.KeyID, MACKey: secret}
 		method = fmt.Appendln(method, s.EAB.KeyID, secret)
 	}
-	s.orderMethodHash = checksum(method)
-	if s.Ask != nil {
-		method = fmt.Appendln(method, s.Ask.Origin, s.Ask.Path)
-		s.askHash = checksum(method)
+	return method, nil
+}
+
+// FileFaults yields the file for lack of which the node sends the CA no request. It still serves its certificates.
+func (m *Manager) FileFaults(yield func(sitefile.Fault) bool) {
+	if fault := m.settings.Load().fault; fault != nil {
+		yield(*fault)
 	}
-	s.digest = checksum(fmt.Append(method, slices.Sorted(maps.Keys(s.names))))
-	return s, nil
 }
 
 func readRoots(path string) ([]*x509.Certificate, error) {
