@@ -20,6 +20,7 @@ const (
 	sharedUploadMemory      sharedResource = "upload_memory"
 	sharedPeerRequests      sharedResource = "peer_requests"
 	sharedWriteBuffers      sharedResource = "write_buffers"
+	sharedPurges            sharedResource = "purges"
 	sharedOriginConcurrency sharedResource = "origin_concurrency"
 	sharedOriginConnections sharedResource = "origin_connections"
 	sharedOriginLasting     sharedResource = "origin_lasting"

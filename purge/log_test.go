@@ -8,6 +8,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -299,9 +300,14 @@ func TestLimits(t *testing.T) {
 			t.Errorf("%v, want %v", err, want)
 		}
 	}
-	t.Run("unswept", func(t *testing.T) {
+	// A purge that finds no space waits for the sweep.
+	inSimulatedTime := func(name string, test func(*testing.T)) {
+		t.Run(name, func(t *testing.T) { synctest.Test(t, test) })
+	}
+	inSimulatedTime("unswept", func(t *testing.T) {
 		tune := smallTuning(newMemFS(1))
 		tune.unsweptEntriesMax = 3
+		tune.reserveUnits = 0
 		n := startNode(t, tune, &fakeStore{})
 		mustPurgeURLs(t, n, 0, 3)
 		order := n.cache.order
@@ -313,9 +319,10 @@ func TestLimits(t *testing.T) {
 		n.recordSweepProgress()
 		mustPurgeURLs(t, n, 0, 3)
 	})
-	t.Run("bytes", func(t *testing.T) {
+	inSimulatedTime("bytes", func(t *testing.T) {
 		tune := smallTuning(newMemFS(1))
 		tune.logBytes = 4000
+		tune.reserveUnits = 0
 		tune.receiptsMin = 1000
 		n := startNode(t, tune, &fakeStore{})
 		for n.Stats().Full.Load() == 0 {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"edgecdn/cache/purged"
+	"edgecdn/internal/share"
 )
 
 // Request describes a purge to perform.
@@ -101,13 +102,14 @@ func (l *Log) duplicateReceipt(ctx context.Context, u *keyUse, p *pendingPurge) 
 // applyAndQueue admits a purge, applies it to the cache and queues it for the log. If its idempotency
 // key was used before, it returns that use instead.
 func (l *Log) applyAndQueue(ctx context.Context, p *pendingPurge) (earlier *keyUse, err error) {
+	p.usage = usageOf(&p.entry, len(p.rawEntry))
 	if earlier, err = l.admit(p); earlier != nil || err != nil {
 		return earlier, err
 	}
 	// Apply purges one at a time, so that the log lists them in the cache's order. Apply before
 	// writing: the entry needs the order that the cache assigns, and a client that has the response
 	// must not find purged content.
-	if err := l.acquireSpace(ctx, p.submittedBy); err != nil {
+	if err := l.acquireSpace(ctx, p); err != nil {
 		l.finishBatch([]*pendingPurge{p}, err)
 		return nil, err
 	}
@@ -169,17 +171,18 @@ func (l *Log) admit(p *pendingPurge) (earlier *keyUse, err error) {
 			return &again, nil
 		}
 	}
-	waiting, bytes, factor := int(l.stats.Pending.Load()), l.pendingBytes+len(p.rawEntry), acceptedLimitFactor
-	if p.submittedBy == fromOperator {
-		factor = 1
-	}
+	entries := l.countUnsweptEntries() + int(l.stats.Pending.Load())
+	bytes := l.stats.Bytes.Load() + int64(l.pendingBytes+len(p.rawEntry))
+	queueVerdict := l.checkQueue(p)
 	switch {
 	case l.closed || l.cache == nil:
 		return nil, ErrClosed
-	case waiting >= factor*l.tuning.pendingMax || bytes > factor*l.tuning.pendingBytesMax:
+	case queueVerdict != share.Allowed:
 		l.stats.Busy.Add(1)
+		l.stats.Shares.CountRefusal(queueVerdict, "")
 		return nil, ErrBusy
-	case l.countUnsweptEntries()+waiting >= factor*l.tuning.unsweptEntriesMax, l.stats.Bytes.Load()+int64(bytes) > int64(factor)*l.tuning.logBytes:
+	// acquireSpace stops operators long before these limits.
+	case entries >= acceptedLimitFactor*l.tuning.unsweptEntriesMax, bytes > acceptedLimitFactor*l.tuning.logBytes:
 		l.stats.Full.Add(1)
 		return nil, l.fullError()
 	}
@@ -187,11 +190,26 @@ func (l *Log) admit(p *pendingPurge) (earlier *keyUse, err error) {
 	l.stats.Pending.Add(1)
 	if p.submittedBy == fromOperator {
 		l.unwrittenOwnPurges++
+		l.queueShares.Take(l.queueSlots(p))
 	}
 	if p.entry.Key != [16]byte{} && l.idempotencyKeys.uses[p.entry.Key] == nil {
-		l.idempotencyKeys.add(p.entry.Key, &keyUse{fingerprint: p.entry.Fingerprint, pending: p}, now, &l.tuning, &l.stats)
+		use := &keyUse{actor: p.usage.holder.Client, fingerprint: p.entry.Fingerprint, pending: p}
+		l.idempotencyKeys.add(p.entry.Key, use, now, &l.tuning, &l.stats)
 	}
 	return nil, nil
+}
+
+// checkQueue returns whether p may wait for the log. Peers' purges take no slots from operators. Log.mu is held.
+func (l *Log) checkQueue(p *pendingPurge) share.Verdict {
+	if p.submittedBy == fromOperator {
+		holder, slots := l.queueSlots(p)
+		return l.queueShares.Check(holder, slots, l.tuning.pendingMax)
+	}
+	tooMany := l.stats.Pending.Load() >= int64(acceptedLimitFactor*l.tuning.pendingMax)
+	if tooMany || l.pendingBytes+len(p.rawEntry) > acceptedLimitFactor*l.tuning.pendingBytesMax {
+		return share.Full
+	}
+	return share.Allowed
 }
 
 // nextID returns an ID above all that this node has generated. It consists of the time, a counter

@@ -19,6 +19,7 @@ func TestFullNodeRefusesOperatorsButNotPeers(t *testing.T) {
 		quick, slow := startReplicator(t, h, "quick", newMemFS(1)), startReplicator(t, h, "slow", newMemFS(2))
 		defer quick.stop()
 		defer slow.stop()
+		quick.tuning.reserveUnits, slow.tuning.reserveUnits = 0, 0 // as if it were used up
 		change := func(do func()) {
 			h.mu.Lock()
 			do()
@@ -31,7 +32,7 @@ func TestFullNodeRefusesOperatorsButNotPeers(t *testing.T) {
 			_, err := n.replicator.Purge(t.Context(), r)
 			if full, ok := errors.AsType[*FullError](err); accepted && err != nil {
 				t.Errorf("%s: %v, want success", when, err)
-			} else if !accepted && (!ok || *full != FullError{"slow", 40}) {
+			} else if !accepted && (!ok || *full != FullError{"slow", 40, false}) {
 				t.Errorf("%s: %v, want a refusal that names slow and 40%%", when, err)
 			}
 		}

@@ -27,6 +27,25 @@ func newPunctuationTables() (escape, unescape *strings.Replacer) {
 	return strings.NewReplacer(toEscapes...), strings.NewReplacer(fromEscapes...)
 }
 
+// EstimateNames returns about how many names p takes in the table. It needs no routes, so all nodes get the same result.
+func (p *Purge) EstimateNames() int {
+	if p.Kind != URL && p.Kind != Prefix {
+		return 1
+	}
+	names := 2 // one for each scheme
+	path, _, hasQuery := strings.Cut(p.Name, "?")
+	if hasQuery {
+		names *= 2
+	}
+	if strings.Contains(path, "/./") {
+		names *= 2
+	}
+	if strings.ContainsAny(path, punctuation+"%") {
+		names *= 4
+	}
+	return names
+}
+
 // spellingsOf returns at most eight canonical spellings of a path: as it is, and with none of its punctuation
 // escaped, only "+" as by apt, or all as by dnf. Each comes with and without "/./", which some hosts drop.
 func spellingsOf(path string) []string {
