@@ -138,14 +138,30 @@ func (p *Preloader) startWithin(jobsMax int64, q Request, actor string, allowed 
 		return nil, p.countLimitError(err)
 	}
 	if len(p.jobs) == receiptsMax {
-		oldest := slices.IndexFunc(p.jobs, func(j *Job) bool { return j.Receipt().Ended() })
-		p.jobs = slices.Delete(p.jobs, oldest, oldest+1)
+		p.dropReceipt()
 	}
 	ctx, cancel := context.WithCancelCause(context.Background())
 	j.cancel, p.jobs = cancel, append(p.jobs, j)
 	p.stats.Running.Add(1)
 	p.wg.Go(func() { j.run(ctx) })
 	return j, nil
+}
+
+// dropReceipt drops the oldest finished receipt of the actor that has the most. The caller must hold p.mu.
+func (p *Preloader) dropReceipt() {
+	finished := map[string]int{}
+	most := 0
+	for _, j := range p.jobs {
+		if r := j.Receipt(); r.Ended() {
+			finished[r.Actor]++
+			most = max(most, finished[r.Actor])
+		}
+	}
+	oldest := slices.IndexFunc(p.jobs, func(j *Job) bool {
+		r := j.Receipt()
+		return r.Ended() && finished[r.Actor] == most
+	})
+	p.jobs = slices.Delete(p.jobs, oldest, oldest+1)
 }
 
 // checkRoomFor returns an ErrBusy unless the actor may start another job. The caller must hold p.mu.

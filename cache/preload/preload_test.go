@@ -253,6 +253,26 @@ func TestOneActorLeavesJobsForOthers(t *testing.T) {
 	})
 }
 
+func TestOneActorLeavesReceiptsOfOthers(t *testing.T) {
+	withFixture(t, func(b *fixture) {
+		q := Request{URLs: numberedURLs(1), Sites: []string{"fra"}}
+		other, err := b.Start(q, "other", func(string) bool { return true })
+		if err != nil {
+			b.t.Fatal(err)
+		}
+		<-other.Done()
+		var ids []string
+		for range receiptsMax {
+			ids = append(ids, b.runJob(q).ID)
+		}
+		jobs := b.Jobs()
+		if len(jobs) != receiptsMax || jobs[receiptsMax-1] != other || jobs[receiptsMax-2].Receipt().ID != ids[1] {
+			b.t.Errorf("%d receipts, the oldest of %s; want only the first of the flood dropped",
+				len(jobs), jobs[len(jobs)-1].Receipt().Actor)
+		}
+	})
+}
+
 func TestRefusedRequests(t *testing.T) {
 	withFixture(t, func(b *fixture) {
 		one := numberedURLs(1)
