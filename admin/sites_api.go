@@ -148,6 +148,9 @@ func (s *Server) withSite(slots siteSlots, action publish.Action, handle siteHan
 			return
 		}
 		change := publish.Change{Action: action, Actor: c.name, Host: r.PathValue("host")}
+		if len(c.hosts) > 0 {
+			change.Allowance = publish.SiteShare
+		}
 		if err := parseChange(query, &change); err != nil {
 			refuse(http.StatusBadRequest, err.Error())
 			return
@@ -273,17 +276,17 @@ func readFileList(r *http.Request) ([]publish.File, error) {
 	return list.Files, nil
 }
 
-func missingFiles(r *http.Request, site *publish.Site, _ publish.Change) (any, error) {
+func missingFiles(r *http.Request, site *publish.Site, c publish.Change) (any, error) {
 	files, err := readFileList(r)
 	if err != nil {
 		return nil, err
 	}
-	missing, err := site.MissingHashes(files)
+	missing, err := site.MissingHashes(files, c.Allowance)
 	return MissingFileList{missing}, site.AnnotateError(err)
 }
 
-func uploadFiles(r *http.Request, site *publish.Site, _ publish.Change) (any, error) {
-	return struct{}{}, site.AnnotateError(site.Upload(r.Body))
+func uploadFiles(r *http.Request, site *publish.Site, c publish.Change) (any, error) {
+	return struct{}{}, site.AnnotateError(site.Upload(r.Body, c.Allowance))
 }
 
 // publishFiles publishes a version from a JSON list of uploaded files, or from a tar archive.
@@ -292,7 +295,7 @@ func (s *Server) publishFiles(r *http.Request, site *publish.Site, c publish.Cha
 	if media, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); media == "application/json" {
 		listing.Files, err = readFileList(r)
 	} else {
-		listing, err = site.Unpack(r.Body)
+		listing, err = site.Unpack(r.Body, c.Allowance)
 		for i := range listing.Files {
 			listing.Files[i].Path = path.Join(c.Path, listing.Files[i].Path)
 		}

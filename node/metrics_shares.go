@@ -21,6 +21,7 @@ const (
 	sharedPeerRequests      sharedResource = "peer_requests"
 	sharedWriteBuffers      sharedResource = "write_buffers"
 	sharedPurges            sharedResource = "purges"
+	sharedPublishBytes      sharedResource = "publish_bytes"
 	sharedOriginConcurrency sharedResource = "origin_concurrency"
 	sharedOriginConnections sharedResource = "origin_connections"
 	sharedOriginLasting     sharedResource = "origin_lasting"

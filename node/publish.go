@@ -159,5 +159,6 @@ func (emit emitter) sites(sites *publish.Sites) {
 	emit.gauge("edge_publish_previews", "Active previews.", float64(len(sites.Previews())))
 	emit.gauge("edge_publish_preview_bytes", "Disk space counted against publish.previews.bytes.", float64(sites.PreviewStats().Bytes.Load()))
 	emit.counter("edge_publish_previews_expired_total", "Previews deleted after publish.previews.ttl.", sites.PreviewStats().Expired.Load())
+	emit.shareRefusals(sharedPublishBytes, s.OverShare.Load())
 	emit.tagged(s)
 }

@@ -184,7 +184,7 @@ func TestFirstRequestOfAPublishEndsOnASlowDisk(t *testing.T) {
 			defer a.diskSlots.Release()
 		}
 		began := time.Now()
-		missing, err := a.testSite().MissingHashes(a.state().live().Files)
+		missing, err := a.testSite().MissingHashes(a.state().live().Files, WholeLimit)
 		took, limit := time.Since(began), verifyTimeout+diskwait.StartTimeout
 		if len(missing) != 0 || err != nil || took > limit {
 			t.Errorf("%d missing files and %v after %v, want none within %v", len(missing), err, took, limit)
@@ -201,7 +201,7 @@ func TestPublishingAgainRepairsAllNodes(t *testing.T) {
 			breakReads(t, n.blobFile("unreadable"))
 		}
 		site := nodes[0].testSite()
-		if hashes, err := site.MissingHashes(site.currentState.Load().live().Files); len(hashes) != 2 || err != nil {
+		if hashes, err := site.MissingHashes(site.currentState.Load().live().Files, WholeLimit); len(hashes) != 2 || err != nil {
 			t.Errorf("%d files must be uploaded, %v", len(hashes), err)
 		}
 		nodes[0].publish("a", "damaged", "b", "unreadable")

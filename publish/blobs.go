@@ -41,7 +41,8 @@ const (
 type blobs struct {
 	dir            string
 	sites          *Sites
-	damageDetected atomic.Bool // a blob was lost or became unreadable since the last maintenance
+	damageDetected atomic.Bool  // a blob was lost or became unreadable since the last maintenance
+	storedBytes    atomic.Int64 // the site's part of Stats.Bytes
 
 	mu    sync.Mutex
 	index map[Hash]*blob
@@ -73,7 +74,7 @@ func (b *blobs) load() error {
 			b.remove(filepath.Join(b.dir, entry.Name()))
 		} else if info, err := entry.Info(); err == nil {
 			b.index[h] = &blob{size: info.Size(), pinnedUntil: time.Now().Add(pinDuration)}
-			b.sites.stats.Bytes.Add(diskBytes(info.Size()))
+			b.addBytes(diskBytes(info.Size()))
 		}
 	}
 	return err
@@ -126,7 +127,7 @@ func (b *blobs) link(from *blobs, files []File) error {
 		b.mu.Lock()
 		b.index[f.Hash] = &blob{size: f.Size, pinnedUntil: time.Now().Add(pinDuration)}
 		b.mu.Unlock()
-		b.sites.stats.Bytes.Add(diskBytes(f.Size))
+		b.addBytes(diskBytes(f.Size))
 	}
 	return diskError(durable.SyncDir(b.dir))
 }
@@ -173,7 +174,7 @@ func (b *blobs) dropIf(h Hash, condition func(*blob) bool) bool {
 		b.remove(b.path(h))
 	}
 	delete(b.index, h)
-	b.sites.stats.Bytes.Add(-diskBytes(known.size))
+	b.addBytes(-diskBytes(known.size))
 	return true
 }
 
@@ -223,9 +224,10 @@ func (b *blobs) put(h Hash, content []byte) error {
 // batch writes blobs and syncs them in groups.
 type batch struct {
 	*blobs
-	buf     []byte
-	pending map[Hash]pendingBlob
-	bytes   int64
+	allowance Allowance
+	buf       []byte
+	pending   map[Hash]pendingBlob
+	bytes     int64
 }
 
 type pendingBlob struct {
@@ -235,7 +237,7 @@ type pendingBlob struct {
 
 // add writes a blob that is expected to have size bytes.
 func (b *batch) add(content io.Reader, size int64) (File, error) {
-	f, err := b.write(content, func() error { return b.sites.checkCapacity(diskBytes(size)) })
+	f, err := b.write(content, func() error { return b.checkSpace(diskBytes(size), b.allowance) })
 	if err == nil && (len(b.pending) >= batchFiles || b.bytes >= batchBytes) {
 		err = b.commit()
 	}
@@ -258,7 +260,7 @@ func (b *batch) write(content io.Reader, admit func() error) (File, error) {
 			written.pieceChecksums.Store(new(pieces.sums))
 			b.pending[f.Hash] = pendingBlob{written, out.Name()}
 			b.bytes += f.Size
-			b.sites.stats.Bytes.Add(diskBytes(f.Size))
+			b.addBytes(diskBytes(f.Size))
 			return f, nil
 		}
 	}
@@ -299,7 +301,7 @@ func (b *batch) commit() error {
 		}
 		if err != nil {
 			b.remove(p.tempPath)
-			b.sites.stats.Bytes.Add(-diskBytes(p.size))
+			b.addBytes(-diskBytes(p.size))
 		}
 	}
 	clear(b.pending)
@@ -314,7 +316,7 @@ func (b *blobs) install(h Hash, p pendingBlob) error {
 		return err
 	}
 	if old := b.index[h]; old != nil { // unreadable, or from a concurrent batch
-		b.sites.stats.Bytes.Add(-diskBytes(old.size))
+		b.addBytes(-diskBytes(old.size))
 	}
 	b.index[h] = p.blob
 	return nil

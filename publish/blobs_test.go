@@ -11,7 +11,7 @@ func TestRestartsDoNotKeepAnAbandonedUpload(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, nodes []*testNode) {
 		a := nodes[0]
 		a.publish("index.html", "home")
-		if _, err := a.testSite().Unpack(bytes.NewReader(archive([]string{"a", "abandoned"}))); err != nil {
+		if _, err := a.testSite().Unpack(bytes.NewReader(archive([]string{"a", "abandoned"})), WholeLimit); err != nil {
 			t.Fatal(err)
 		}
 		os.Chtimes(a.blobFile("abandoned"), time.Now(), time.Now()) // the kernel does not use the test's fake clock

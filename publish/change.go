@@ -59,6 +59,8 @@ type Change struct {
 	// Without lists nodes to take out of DNS instead of waiting for them.
 	Without []string
 	Timeout time.Duration
+	// Allowance applies if some of Files are new.
+	Allowance Allowance
 
 	hashes []Hash // distinct hashes of Files
 	// Side effects of earlier attempts, reported in the error if the last one fails.
@@ -115,6 +117,9 @@ func (s *Site) Change(ctx context.Context, c Change) (Receipt, error) {
 	s.sites.awaitCluster(ctx)
 	c.Host = canonicalHost(c.Host)
 	if err := s.checkChange(&c); err != nil {
+		return Receipt{}, err
+	}
+	if err := s.checkShareOfChange(&c); err != nil {
 		return Receipt{}, err
 	}
 	c.hashes = hashesOf(c.Files)

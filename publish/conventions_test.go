@@ -17,7 +17,7 @@ import (
 func TestHostConfigurationIsNeverServed(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, nodes []*testNode) {
 		a, site := nodes[0], nodes[0].testSite()
-		l, _ := site.Unpack(bytes.NewReader(archive([]string{"index.html", "text", "docs/_headers", "text"})))
+		l, _ := site.Unpack(bytes.NewReader(archive([]string{"index.html", "text", "docs/_headers", "text"})), WholeLimit)
 		if !slices.Equal(l.Skipped, []Skipped{{"docs/_headers", misplacedRuleFileReason}}) {
 			t.Errorf("left out: %v", l.Skipped)
 		}
@@ -65,7 +65,7 @@ func TestLinks(t *testing.T) {
 			nodes[0].change(Change{Action: Publish, Files: l.Files})
 			nodes[0].wantContent("back", "t", "deep/a", "a")
 		}
-		check(nodes[0].testSite().Unpack(bytes.NewReader(archive(files, links...))))
+		check(nodes[0].testSite().Unpack(bytes.NewReader(archive(files, links...)), WholeLimit))
 		check(Scan(dir, "."))
 	})
 }
@@ -98,7 +98,7 @@ func TestArchiveFormats(t *testing.T) {
 			{whole[:len(whole)-8] + zeros, "checksum"}, {whole + zeros + "x", "other data"}, {whole + "some more text", "invalid header"},
 			{"PK\x03\x04", "in zip format"}, {"\xfd7zXZ\x00" + zeros, "in xz format"},
 		} {
-			if l, err := nodes[0].testSite().Unpack(strings.NewReader(tt[0])); tt[1] != "" {
+			if l, err := nodes[0].testSite().Unpack(strings.NewReader(tt[0]), WholeLimit); tt[1] != "" {
 				wantError(t, err, ErrInvalid, tt[1])
 			} else if err != nil || len(l.Files) != 1 {
 				t.Errorf("%d bytes: %v, %v", len(tt[0]), l.Files, err)

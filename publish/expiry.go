@@ -172,7 +172,7 @@ func (b *blobs) clearIndex() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, known := range b.index {
-		b.sites.stats.Bytes.Add(-diskBytes(known.size))
+		b.addBytes(-diskBytes(known.size))
 	}
 	clear(b.index)
 }

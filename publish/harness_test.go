@@ -254,7 +254,7 @@ func archive(files []string, more ...tar.Header) []byte {
 func (n *testNode) tryChange(c Change, files ...string) (Receipt, error) {
 	site := n.testSite()
 	if files != nil {
-		l, err := site.Unpack(bytes.NewReader(archive(files)))
+		l, err := site.Unpack(bytes.NewReader(archive(files)), c.Allowance)
 		if err != nil {
 			return Receipt{}, err
 		}

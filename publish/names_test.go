@@ -201,7 +201,7 @@ func TestRemovedNameThatAPreviewWildcardMatches(t *testing.T) {
 		limitPreviews(nodes, PreviewConfig{Max: 1})
 		a.cluster.configure([]string{name})
 		stored, _ := a.Site(name, false)
-		l, _ := stored.Unpack(bytes.NewReader(archive([]string{"index.html", "production"})))
+		l, _ := stored.Unpack(bytes.NewReader(archive([]string{"index.html", "production"})), WholeLimit)
 		stored.Change(a.ctx, Change{Action: Publish, Host: name, Files: l.Files})
 		a.cluster.configure()
 		wantPreview(t, nodes, name, "404")

@@ -34,7 +34,7 @@ func (n *testNode) changePreview(name string, action Action, index string, want 
 		defer release()
 	}
 	if err == nil && action == Publish {
-		l, err = site.Unpack(bytes.NewReader(archive([]string{"index.html", index})))
+		l, err = site.Unpack(bytes.NewReader(archive([]string{"index.html", index})), WholeLimit)
 	}
 	if err == nil {
 		_, err = site.Change(n.ctx, Change{Action: action, Host: name, Files: l.Files})
@@ -159,7 +159,7 @@ func TestAbandonedPreviewUploadIsDeleted(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, nodes []*testNode) {
 		site, _ := nodes[0].Site("branch-1", false)
 		site, release, _ := site.Acquire(Publish)
-		_, err := site.Unpack(bytes.NewReader(archive([]string{"index.html", "1"})))
+		_, err := site.Unpack(bytes.NewReader(archive([]string{"index.html", "1"})), WholeLimit)
 		release()
 		if wait(time.Minute); err != nil || len(site.blobs.hashes()) != 1 {
 			t.Errorf("the upload was not kept: %v", err)

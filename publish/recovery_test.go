@@ -157,7 +157,7 @@ func TestPublishingAgainRepairsAnUnreadFile(t *testing.T) {
 		a.stop()
 		os.WriteFile(a.blobFile("home"), []byte("HOME"), 0o600)
 		a.start()
-		if missing, err := a.testSite().MissingHashes(a.state().live().Files); len(missing) != 1 {
+		if missing, err := a.testSite().MissingHashes(a.state().live().Files, WholeLimit); len(missing) != 1 {
 			t.Errorf("missing: %v, %v", missing, err)
 		}
 	})
@@ -221,7 +221,7 @@ func TestSiteIsKeptWhenHostNamesChange(t *testing.T) {
 		a, c := nodes[0], nodes[0].cluster
 		c.configure([]string{"example.com"})
 		first, _ := a.Site("example.com", false)
-		l, _ := first.Unpack(bytes.NewReader(archive([]string{"index.html", "home"})))
+		l, _ := first.Unpack(bytes.NewReader(archive([]string{"index.html", "home"})), WholeLimit)
 		first.Change(a.ctx, Change{Action: Publish, Files: l.Files})
 		c.configure([]string{"example.com", testHost})
 		c.configure([]string{testHost})
@@ -315,9 +315,9 @@ func TestExportRestoresTheSameVersion(t *testing.T) {
 		wantError(t, export.WriteTar(a.ctx, &part), ErrNotFound, "a b")
 		a.wipe()
 		a.start()
-		_, err = a.testSite().Unpack(&part)
+		_, err = a.testSite().Unpack(&part, WholeLimit)
 		wantError(t, err, ErrInvalid, "not a complete tar")
-		l, _ := a.testSite().Unpack(&whole)
+		l, _ := a.testSite().Unpack(&whole, WholeLimit)
 		if got := a.change(Change{Action: Publish, Files: l.Files, SPA: l.SPA}).Version.ID; got != id {
 			t.Errorf("restored %s, exported %s", got, id)
 		}

@@ -64,6 +64,7 @@ type Stats struct {
 	RetainedDropped atomic.Uint64 `metric:"edge_publish_retained_dropped_total" help:"Old versions' files dropped early (limit reached)."`
 	RulesEvicted    atomic.Uint64 // versions whose parsed rules were dropped, at ruleBytesMax
 	Expired         atomic.Uint64 // previews deleted after their TTL
+	OverShare       atomic.Uint64 // those of NoSpace that were refused for the site's share
 }
 
 // Sites holds the published sites of a node. It is safe for concurrent use.

@@ -200,7 +200,7 @@ func (s *Site) readRemote(ctx context.Context, h Hash, off, n int64, from string
 // stay missing, which is not an error.
 func (s *Site) fetch(ctx context.Context, files []File, from string) (last error) {
 	for _, peer := range s.sites.sourcePeers(from) {
-		hashes, err := s.ensureSpace(files)
+		hashes, err := s.ensureSpace(files, WholeLimit)
 		if err != nil || len(hashes) == 0 {
 			return err
 		}
@@ -230,7 +230,7 @@ func (s *Site) fetchFrom(ctx context.Context, peer string, hashes []Hash, forRea
 	if first, _ := archive.Peek(1); forReadiness && len(first) == 1 && first[0] != 0 { // not an empty archive
 		s.copyInProgress.Store(s.awaitsFiles(s.currentState.Load()))
 	}
-	return s.Upload(archive)
+	return s.Upload(archive, WholeLimit)
 }
 
 // stage writes the snapshot v, and the files of the version that v marks as live, to disk without

@@ -147,8 +147,8 @@ func (w *blobWriter) close() error { return cmp.Or(w.archive.Close(), w.buffered
 
 // Upload stores a tar archive of blobs, each named by its hash. Complete blobs are kept even if the
 // upload is interrupted.
-func (s *Site) Upload(r io.Reader) error {
-	return s.store(func(b *batch) error {
+func (s *Site) Upload(r io.Reader, allowance Allowance) error {
+	return s.store(allowance, func(b *batch) error {
 		return readTar(r, s.sites.storageLimit(), func(h *tar.Header, content io.Reader) error {
 			var want Hash
 			if err := cmp.Or(want.UnmarshalText([]byte(h.Name)), checkLimits(h.Name, h.Size, 0)); err != nil {
@@ -165,11 +165,11 @@ func (s *Site) Upload(r io.Reader) error {
 
 // Unpack stores the files of a tar archive of a directory and lists them. Names in the
 // archive never reach the file system.
-func (s *Site) Unpack(r io.Reader) (Listing, error) {
+func (s *Site) Unpack(r io.Reader, allowance Allowance) (Listing, error) {
 	var l Listing
 	files := map[string]File{} // for duplicate names the later entry wins, as in tar
 	links, exported := linkSet{}, false
-	err := s.store(func(b *batch) error {
+	err := s.store(allowance, func(b *batch) error {
 		return readTar(r, s.sites.storageLimit(), func(h *tar.Header, content io.Reader) (err error) {
 			name, mode := entryName(h.Name), h.FileInfo().Mode()
 			if h.Typeflag == tar.TypeXGlobalHeader || mode.IsDir() && (name == "" || name == ".") {

@@ -80,7 +80,7 @@ func (x exchange) run(t *testing.T) (*Compressor, []message.Field, []byte) {
 	}
 	w.Close()
 	site := must(sites.Site(siteHost, false))
-	must(site.Change(t.Context(), publish.Change{Action: publish.Publish, Files: must(site.Unpack(&archive)).Files}))
+	must(site.Change(t.Context(), publish.Change{Action: publish.Publish, Files: must(site.Unpack(&archive, publish.WholeLimit)).Files}))
 	must(sites.Find(t.Context(), siteHost, publish.Request{Path: newPath})) // as the ordinary response does
 
 	table := must(route.NewTable([]route.Host{x.host}))

@@ -59,7 +59,7 @@ func (s *site) publish(c publish.Change, files map[string]string) {
 	}
 	w.Close()
 	to := must(s.sites.Site(siteHost, false))
-	c.Action, c.Files = publish.Publish, must(to.Unpack(&archive)).Files
+	c.Action, c.Files = publish.Publish, must(to.Unpack(&archive, publish.WholeLimit)).Files
 	must(to.Change(s.t.Context(), c))
 }
 
