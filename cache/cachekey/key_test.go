@@ -5,7 +5,26 @@ import (
 	"testing"
 
 	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
+
+// An invalidation that counts toward the wrong host could be lost.
+func TestHostOfAKey(t *testing.T) {
+	for _, host := range []string{"a.test", "a.test:8443", "[2001:db8::1]:8080"} {
+		for _, name := range []string{"a.test", "*.test", "*"} {
+			for _, keyHasHost := range []bool{true, false} {
+				rt := &route.Route{Host: name}
+				rt.Key.Host = &keyHasHost
+				rt.Key.Headers = []string{"referer"}
+				r := &message.Request{Scheme: "https", Host: host, Target: "/go?to=http://b.test/", Route: rt}
+				key := string(Append(nil, r))
+				if got, want := HostOf(key), Host(r); got != want {
+					t.Errorf("the host of %q is %q, want %q", key, got, want)
+				}
+			}
+		}
+	}
+}
 
 // PreferredValue returns "" or a listed value that the header contains in some form.
 func FuzzFirstListed(f *testing.F) {

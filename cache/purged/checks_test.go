@@ -174,7 +174,7 @@ func TestUnknownKindIsRefused(t *testing.T) {
 
 func TestInvalidationHidesAStoredResponse(t *testing.T) {
 	table := filledTable(t, 1)
-	table.Invalidate([]uint64{table.URLHash("https://a.test/0")})
+	table.Invalidate("a.test", []uint64{table.URLHash("https://a.test/0")})
 	wantHidden(t, table, "purged")
 }
 

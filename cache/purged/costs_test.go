@@ -34,7 +34,7 @@ func TestJournalAppendsAtIntervals(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		go func() { _ = journal.Run(ctx) }()
 		for range 3 {
-			table.Invalidate([]uint64{7})
+			table.Invalidate("a.test", []uint64{7})
 			synctest.Wait()
 		}
 		wantRecords(t, path, "before the interval ends", 2)
@@ -51,7 +51,7 @@ func TestJournalLogsAFailureOnceAndAtClose(t *testing.T) {
 	var log strings.Builder
 	table, journal := bootWithJournal(t, filepath.Join(t.TempDir(), "missing", "j"), 1)
 	journal.log = slog.New(slog.NewTextHandler(&log, nil))
-	table.Invalidate([]uint64{7})
+	table.Invalidate("a.test", []uint64{7})
 	for range 3 {
 		expect(t, "saved", journal.save(0), false)
 	}
@@ -71,7 +71,7 @@ func TestTablesStayAtMostHalfFull(t *testing.T) {
 	g := newGenerations()
 	for i := range uint64(2 * slotsMin) {
 		g.replay(2*i+1, []hashedName{{hash: i + 1, kind: URL}})
-		g.invalidate([]uint64{i + 1})
+		g.invalidate(anyHost, anyHost, []uint64{i + 1})
 		for _, table := range []*generationTable{g.table.Load(), g.invalidations.mainTable.Load()} {
 			if used, slots := table.usedSlots, len(table.slots); slots < 2*used || slots > max(slotsMin, 4*used) || len(table.filter) > slots/8 {
 				t.Fatalf("%d names take %d slots and %d filter words, want 2 to 4 slots each and a word for 8 slots", used, slots, len(table.filter))

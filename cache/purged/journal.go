@@ -5,7 +5,8 @@ package purged
 // The file is journalMagic followed by little-endian records of 16 bytes: a hash, and an order whose
 // top bit marks a whole-slot invalidation. Records need no checksum: a record garbled by a crash either
 // matches nothing or causes misses. A first record with order 0 holds the
-// swept order in place of a hash.
+// swept order in place of a hash. Any other record with order 0 holds the source of the records after it: a host
+// in place of the hash, and in the top bit whether they have overflowed. Release 0.12 skips such records.
 
 import (
 	"bytes"
@@ -62,7 +63,7 @@ func (t *Table) OpenJournal(path string) *Journal {
 	if err != nil {
 		t.log.Error("cache: cannot read the saved invalidations, so everything stored is invalidated", "file", path, "err", err)
 		for i := range uint64(overflowSlots) {
-			saved = append(saved, invalidation{i << (64 - overflowBits), now, true})
+			saved = append(saved, invalidation{hash: i << (64 - overflowBits), order: now, wholeSlot: true})
 		}
 		j.pendingIncomplete, j.unreadable = true, true
 		signal(j.wake)
@@ -102,21 +103,34 @@ func readJournal(path string) (all []invalidation, err error) {
 	if !ok {
 		return nil, errors.New("the file is corrupt or from a newer release")
 	}
+	var from source
 	for ; len(b) >= recordBytes; b = b[recordBytes:] {
 		order := binary.LittleEndian.Uint64(b[8:])
-		all = append(all, invalidation{binary.LittleEndian.Uint64(b), order &^ wholeSlotBit, order&wholeSlotBit != 0})
+		e := invalidation{binary.LittleEndian.Uint64(b), order &^ wholeSlotBit, order&wholeSlotBit != 0, from}
+		if e.order == 0 && len(all) > 0 {
+			from = source{host: e.hash, overflowed: e.wholeSlot}
+			continue
+		}
+		all = append(all, e)
 	}
 	return all, nil
 }
 
 func appendRecords(b []byte, all []invalidation) []byte {
-	for _, e := range all {
-		if e.wholeSlot {
-			e.order |= wholeSlotBit
+	for i, e := range all {
+		if i == 0 || e.source != all[i-1].source {
+			b = appendRecord(b, e.host, 0, e.overflowed)
 		}
-		b = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(b, e.hash), e.order)
+		b = appendRecord(b, e.hash, e.order, e.wholeSlot)
 	}
 	return b
+}
+
+func appendRecord(b []byte, hash, order uint64, topBit bool) []byte {
+	if topBit {
+		order |= wholeSlotBit
+	}
+	return binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(b, hash), order)
 }
 
 // add queues an invalidation. The caller holds generations.mu.
@@ -177,7 +191,7 @@ func (j *Journal) save(slack int64) bool {
 
 	var err error
 	if rewrite {
-		head := appendRecords([]byte(journalMagic), []invalidation{{hash: j.sweptOrder}})
+		head := appendRecord([]byte(journalMagic), j.sweptOrder, 0, false)
 		err = durable.WriteFile(j.path, appendRecords(head, all), 0o600)
 		j.recordCount, j.canAppend = 0, true
 	} else if len(all) > 0 {

@@ -31,15 +31,15 @@ func TestJournalSurvivesACrash(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "j")
 		table, journal := bootWithJournal(t, path, 1)
 		go func() { _ = journal.Run(t.Context()) }()
-		first := table.Invalidate([]uint64{7})
+		first := table.Invalidate("a.test", []uint64{7})
 		synctest.Wait()
-		second := table.Invalidate([]uint64{8})
+		second := table.Invalidate("a.test", []uint64{8})
 		synctest.Sleep(journalWriteInterval)
 		if err := appendSynced(path, append(make([]byte, recordBytes), "torn"...)); err != nil {
 			t.Fatal(err)
 		}
 		table, next := bootWithJournal(t, path, 2)
-		third := table.Invalidate([]uint64{9})
+		third := table.Invalidate("a.test", []uint64{9})
 		next.Close()
 		table, _ = bootWithJournal(t, path, 3)
 		for hash, order := range map[uint64]uint64{7: first, 8: second, 9: third} {
@@ -60,7 +60,7 @@ func TestJournalKeepsOverflowAndDropsSwept(t *testing.T) {
 	table, journal := bootWithJournal(t, path, 1)
 	fillInvalidations(&table.purges)
 	const alone, shared = 3<<50 | 1, 5<<50 | 1
-	order := table.Invalidate([]uint64{alone, shared, shared + 1})
+	order := table.Invalidate("a.test", []uint64{alone, shared, shared + 1})
 	journal.Close()
 	table, journal = bootWithJournal(t, path, 2)
 	for hash, want := range map[uint64]bool{alone: true, alone + 1: false, shared: true, shared + 1: true} {
@@ -70,7 +70,7 @@ func TestJournalKeepsOverflowAndDropsSwept(t *testing.T) {
 		t.Fatal(err)
 	}
 	journal.Close()
-	table.Invalidate([]uint64{1})
+	table.Invalidate("a.test", []uint64{1})
 	journal.Close() // must not write: the file may belong to another process by now
 	if left, err := readJournal(path); len(left) != 1 || err != nil {
 		t.Errorf("%d records after the sweep, want only the swept order: %v", len(left), err)
@@ -83,7 +83,7 @@ func TestJournalRemembersTheSweptOrder(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "j")
 		table, journal := bootWithJournal(t, path, 5)
 		go func() { _ = journal.Run(t.Context()) }()
-		order := table.Invalidate([]uint64{7})
+		order := table.Invalidate("a.test", []uint64{7})
 		time.Sleep(2 * journalWriteInterval)
 		if _, err := table.Sweep(t.Context(), nil); err != nil {
 			t.Fatal(err)
@@ -94,7 +94,7 @@ func TestJournalRemembersTheSweptOrder(t *testing.T) {
 			if got := journal.SweptOrder(); got != start.want {
 				t.Errorf("start %d: swept order %x, want %x", start.boot, got, start.want)
 			}
-			table.Invalidate([]uint64{8})
+			table.Invalidate("a.test", []uint64{8})
 			journal.Close()
 		}
 	})
@@ -118,7 +118,7 @@ func TestJournalRetriesAFailedWrite(t *testing.T) {
 		dir := filepath.Join(t.TempDir(), "missing")
 		table, journal := bootWithJournal(t, filepath.Join(dir, "j"), 1)
 		go func() { _ = journal.Run(t.Context()) }()
-		order := table.Invalidate([]uint64{7})
+		order := table.Invalidate("a.test", []uint64{7})
 		synctest.Wait()
 		if table.Stats().InvalidUnsaved.Load() != 1 || table.purges.invalidations.journalOK.Load() {
 			t.Error("the failure was not noticed")

@@ -13,7 +13,7 @@ func addNames(g *generations, n int) (copies [2]int) {
 	for range n {
 		before, next := bothTables(g), g.order.Load()+1
 		g.replay(next, []hashedName{{hash: next, kind: URL}})
-		g.invalidate([]uint64{next})
+		g.invalidate(anyHost, anyHost, []uint64{next})
 		for i, table := range bothTables(g) {
 			if table != before[i] {
 				copies[i]++
@@ -93,7 +93,7 @@ func TestJournalIsRewrittenOnlyIfItsQueueOverflows(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "j")
 		table, journal := bootWithJournal(t, path, 1)
 		for _, n := range []int{1, queued} {
-			table.Invalidate(slices.Repeat([]uint64{7}, n))
+			table.Invalidate("a.test", slices.Repeat([]uint64{7}, n))
 			expect(t, "saved", journal.save(journalExcessRecordsMax), true)
 		}
 		wantRecords(t, path, fmt.Sprint(queued, " queued"), want)
@@ -104,7 +104,7 @@ func TestJournalThatIsSweptUpToTheCurrentOrder(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "j")
 	table, journal := bootWithJournal(t, path, 1)
 	table.purges.invalidations.mainTable.Load().usedSlots = generationsMax // the next name overflows
-	order := table.Invalidate([]uint64{7})
+	order := table.Invalidate("a.test", []uint64{7})
 	if _, err := table.Sweep(t.Context(), nil); err != nil {
 		t.Fatal(err)
 	}

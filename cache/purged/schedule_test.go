@@ -97,7 +97,7 @@ func TestLargeDiskSweepTriggers(t *testing.T) {
 	invalidate := func(n int) func(*testing.T, *Table) {
 		return func(_ *testing.T, table *Table) {
 			for i := range n {
-				table.Invalidate([]uint64{table.URLHash(fmt.Sprint(i))})
+				table.Invalidate("a.test", []uint64{table.URLHash(fmt.Sprint(i))})
 			}
 		}
 	}

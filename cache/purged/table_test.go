@@ -107,7 +107,7 @@ func fillInvalidations(g *generations) {
 	for i := range hashes {
 		hashes[i] = rng.Uint64()
 	}
-	g.invalidate(hashes)
+	g.invalidate(anyHost, anyHost, hashes)
 }
 
 // Until their table is full, invalidations have no false matches.
@@ -128,17 +128,17 @@ func TestInvalidationsCollide(t *testing.T) {
 	fillInvalidations(g)
 	a, b, other := uint64(5)<<50, uint64(5)<<50|1, uint64(5)<<50|2
 	hit := func(hash, above uint64) bool { return g.match(&store.Meta{URL: hash}, above).hardOrder != 0 }
-	first := g.invalidate([]uint64{a})
+	first := g.invalidate(anyHost, anyHost, []uint64{a})
 	if !hit(a, first-1) || hit(a, first) || hit(b, first-1) {
 		t.Error("one alone")
 	}
-	second := g.invalidate([]uint64{b})
+	second := g.invalidate(anyHost, anyHost, []uint64{b})
 	if !hit(a, first-1) || !hit(b, first) || !hit(other, first) || g.stats.InvalidShared.Load() != 1 {
 		t.Error("two in a place")
 	}
 	g.dropSwept(second)
 	fillInvalidations(g)
-	g.invalidate([]uint64{other})
+	g.invalidate(anyHost, anyHost, []uint64{other})
 	if !hit(other, second) || hit(a, second) || g.stats.InvalidShared.Load() != 1 {
 		t.Error("after the sweep")
 	}
@@ -161,7 +161,7 @@ func TestPurgesFull(t *testing.T) {
 	for i := range generationsMax + 2 {
 		hashed[i] = hashedName{hash: rng.Uint64(), kind: Group}
 	}
-	g.invalidate([]uint64{1, 2, 3})
+	g.invalidate(anyHost, anyHost, []uint64{1, 2, 3})
 	apply(hashed[:generationsMax-1], nil, false)
 	apply(hashed[generationsMax-1:][:1], nil, true)
 	apply(hashed[generationsMax:][:1], nil, true)
