@@ -113,6 +113,12 @@ func (l *Log) applyAndQueue(ctx context.Context, p *pendingPurge) (earlier *keyU
 		l.finishBatch([]*pendingPurge{p}, err)
 		return nil, err
 	}
+	if p.submittedBy == fromOperator {
+		l.mu.Lock()
+		l.unwrittenOwnPurges++
+		p.inBarrier = true
+		l.mu.Unlock()
+	}
 	order, err := l.cache.Purge(p.entry.Purges)
 	l.mu.Lock()
 	if err == nil && !l.closed {
@@ -189,7 +195,6 @@ func (l *Log) admit(p *pendingPurge) (earlier *keyUse, err error) {
 	l.pendingBytes += len(p.rawEntry)
 	l.stats.Pending.Add(1)
 	if p.submittedBy == fromOperator {
-		l.unwrittenOwnPurges++
 		l.queueShares.Take(l.queueSlots(p))
 	}
 	if p.entry.Key != [16]byte{} && l.idempotencyKeys.uses[p.entry.Key] == nil {

@@ -113,6 +113,24 @@ func TestFloodOfPurgesLeavesSpaceForOthers(t *testing.T) {
 	})
 }
 
+// Otherwise owners would wait for the purge, and all sites' misses would go to their origins.
+func TestWaitingPurgeIsNotInTheBarrier(t *testing.T) {
+	inFloodedCluster(t, func(t *testing.T, c *floodedCluster) {
+		c.fill()
+		check := func(when string) {
+			if number, _ := c.b.highestOwnNumber(); number != 8 {
+				t.Errorf("%s, the barrier has purge %d, want 8", when, number)
+			}
+		}
+		var waiting sync.WaitGroup
+		waiting.Go(func() { c.wantOverShare(c.b, requestOfUnits("shop", "shop.test", 32), spaceTimeout) })
+		synctest.Wait()
+		check("during the wait")
+		waiting.Wait()
+		check("after the refusal")
+	})
+}
+
 // Until the next heartbeat, the other nodes accept more than the reserve of the full node.
 func TestFloodOnAllNodesTakesNothingFromTheReserve(t *testing.T) {
 	inFloodedCluster(t, func(t *testing.T, c *floodedCluster) {
