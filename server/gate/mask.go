@@ -32,25 +32,35 @@ func (x *Exchange) LoggedReferer() string {
 }
 
 func (x *Exchange) mask(buffer *[]byte, url string) string {
-	if url == "" {
-		return ""
-	}
 	b := (*buffer)[:0]
 	if authority.MayHaveUserinfo(url) {
 		b = authority.AppendMasked(b, url)
 		*buffer, url = b, buffers.UnsafeString(b)
+	}
+	if strings.Count(url, "/") < 3 && !mayHaveQuery(url) { // no room for a signature
+		return url
 	}
 	secrets := x.listener.secrets("") // what is masked is the same for all hosts
 	if start := len(b); secrets.MaskTokens {
 		b = signedurl.AppendMaskedTokens(b, url)
 		url = buffers.UnsafeString(b[start:])
 	}
-	if start := len(b); len(secrets.MaskedParameters) > 0 && strings.ContainsAny(url, `?&%\`) {
+	if start := len(b); len(secrets.MaskedParameters) > 0 && mayHaveQuery(url) {
 		b = signedurl.AppendMasked(b, url, secrets.MaskedParameters)
 		url = buffers.UnsafeString(b[start:])
 	}
 	*buffer = b
 	return url
+}
+
+// mayHaveQuery also finds escaped queries. strings.ContainsAny would take several times as long.
+func mayHaveQuery(url string) bool {
+	for _, c := range []byte(`?&%\`) {
+		if strings.IndexByte(url, c) >= 0 {
+			return true
+		}
+	}
+	return false
 }
 
 // splitURL returns the host of a URL, which is base if the URL is relative, and what follows it.
