@@ -18,6 +18,7 @@ const (
 	sharedHandlers          sharedResource = "handlers"
 	sharedLasting           sharedResource = "lasting"
 	sharedUploadMemory      sharedResource = "upload_memory"
+	sharedUnreadResponses   sharedResource = "unread_responses"
 	sharedPeerRequests      sharedResource = "peer_requests"
 	sharedWriteBuffers      sharedResource = "write_buffers"
 	sharedPurges            sharedResource = "purges"

@@ -16,7 +16,7 @@ type Stats struct {
 	// Parked counts hits whose body could not be sent at once, for example because of flow control.
 	Parked atomic.Uint64
 	// ParkedRefused counts requests refused with REFUSED_STREAM because parked responses had used up
-	// their memory.
+	// their memory, or the client's share of it.
 	ParkedRefused atomic.Uint64
 	// Stalled counts parked responses that were reset because the client's windows stayed closed for
 	// limits.stall_timeout or opened more slowly than limits.min_rate.
