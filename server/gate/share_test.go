@@ -146,6 +146,45 @@ func TestOriginWithItsWholeShareGetsPurgesAndStoredResponses(t *testing.T) {
 	}
 }
 
+func TestSpareHandlersAreDivided(t *testing.T) {
+	const spares = 45
+	for _, tt := range []struct {
+		name       string
+		oneClient  bool
+		want       int64
+		otherHosts []string
+	}{
+		{"one origin", false, 40, []string{"b.test"}},
+		{"one client", true, 36, []string{"a.test", "b.test"}},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			f := newShareFixture(t, true)
+			f.SetLimits(Limits{Handlers: spares * handlersPerSpare, SeveralOrigins: true})
+			for _, host := range []string{"a.test", "b.test"} {
+				for range spares * handlersPerSpare {
+					f.send(http.MethodPost, host, "/", f.newClient())
+				}
+			}
+			client := f.newClient
+			if tt.oneClient {
+				client = sameClient
+			}
+			for range spares {
+				f.send(http.MethodGet, "a.test", "/stored", client())
+			}
+			if got := f.stats.SparesBusy.Load(); got != tt.want {
+				t.Errorf("got %d spare handlers, want %d", got, tt.want)
+			}
+			for _, host := range tt.otherHosts {
+				x := f.send(http.MethodGet, host, "/stored", f.newClient())
+				if x == nil || !x.Request.StoreOnly {
+					t.Errorf("another client of %s got no spare handler", host)
+				}
+			}
+		})
+	}
+}
+
 func TestPublishedSiteLeavesHandlersForOtherSites(t *testing.T) {
 	published := route.Policy{Origin: route.Published}
 	hosts := []route.Host{
