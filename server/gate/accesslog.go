@@ -5,7 +5,7 @@ package gate
 // blocked pipe must never delay a response.
 //
 // In a burst, the writer waits for a processor behind all connections. So the buffer has a higher limit unless an
-// output has stalled.
+// output has stalled. Beyond either limit lies extra room, so that one site's flood drops only its own lines.
 
 import (
 	"bytes"
@@ -31,6 +31,8 @@ const (
 	// The lines of a burst may take 1/logBurstDivisor of the memory, up to logBurstBytesMax.
 	logBurstDivisor  = 64
 	logBurstBytesMax = 32 << 20
+	// The extra room is 1/logExtraDivisor of the limit. Lines count toward their sites once that much is left.
+	logExtraDivisor = 2
 	// spoolWriteTime is how long a write to the spool, which compresses, may take on a busy node.
 	spoolWriteTime = time.Second
 	// logStallTurns is how often a request lets the writer run before it takes a write for stalled.
@@ -56,8 +58,10 @@ type accessLog struct {
 	burstBytesMax   int // replaces pendingBytesMax unless an output has stalled
 
 	mu           sync.Mutex
-	pendingLines []byte // complete lines, not yet written
-	spareBuffer  []byte // swapped with pending on each flush
+	pendingLines []byte         // complete lines, not yet written
+	spareBuffer  []byte         // swapped with pending on each flush
+	bytesBySite  map[string]int // of the pending lines that count, by configured host
+	extraBytes   int            // of the pending lines that were added to the extra room
 	wake         chan struct{}
 	reopenCh     chan struct{} // asks the writer to reopen the file
 }
@@ -83,6 +87,7 @@ func newAccessLog(config AccessLog, spool io.WriteCloser, stats *Stats, log *slo
 	l := &accessLog{path: config.Path, stats: stats, log: log, wake: make(chan struct{}, 1), reopenCh: make(chan struct{}, 1)}
 	l.pendingBytesMax = logBufferBytes(machine.Cores(), machine.Memory())
 	l.burstBytesMax = max(l.pendingBytesMax, int(min(machine.Memory()/logBurstDivisor, logBurstBytesMax)))
+	l.bytesBySite = map[string]int{}
 	l.file.lostLines = &stats.LogErrors
 	l.spool = logOutput{WriteCloser: spool, lostLines: &stats.LogSpoolErrors, writeTime: spoolWriteTime}
 	switch config.Format {
@@ -122,9 +127,13 @@ func (l *accessLog) write(x *Exchange, took time.Duration) {
 		x.logRecord.node, x.logRecord.country = x.listener.hooks.Node, x.country()
 	}
 	x.logLine = l.format(x.logLine[:0], &x.logRecord)
-	added := l.add(x.logLine, l.pendingBytesMax)
+	site := x.logRecord.route
+	added := l.add(x.logLine, site, l.pendingBytesMax)
 	if !added && !l.file.hasStalled() && !l.spool.hasStalled() {
-		added = l.add(x.logLine, l.burstBytesMax)
+		added = l.add(x.logLine, site, l.burstBytesMax)
+	}
+	if !added {
+		added = l.addExtra(x.logLine, site)
 	}
 	if !added {
 		l.stats.LogDropped.Add(1)
@@ -132,13 +141,16 @@ func (l *accessLog) write(x *Exchange, took time.Duration) {
 }
 
 // add appends a line unless the pending lines would exceed bytesMax, and reports whether it did.
-func (l *accessLog) add(line []byte, bytesMax int) bool {
+func (l *accessLog) add(line []byte, site string, bytesMax int) bool {
 	l.mu.Lock()
 	if len(l.pendingLines)+len(line) > bytesMax {
 		l.mu.Unlock()
 		return false
 	}
 	l.pendingLines = append(l.pendingLines, line...)
+	if len(l.pendingLines) > l.pendingBytesMax-l.extraBytesMax() {
+		l.bytesBySite[site] += len(line)
+	}
 	due := len(l.pendingLines) > logFlushBytes
 	l.mu.Unlock()
 	if due {
@@ -147,6 +159,22 @@ func (l *accessLog) add(line []byte, bytesMax int) bool {
 		default:
 		}
 	}
+	return true
+}
+
+func (l *accessLog) extraBytesMax() int { return l.pendingBytesMax / logExtraDivisor }
+
+// addExtra appends a line if its site then holds no more than is free of the extra room, and reports whether it did.
+// So a site that has filled the buffer gets none of that room, and another site up to half.
+func (l *accessLog) addExtra(line []byte, site string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.bytesBySite[site]+len(line) > l.extraBytesMax()-l.extraBytes {
+		return false
+	}
+	l.pendingLines = append(l.pendingLines, line...)
+	l.bytesBySite[site] += len(line)
+	l.extraBytes += len(line)
 	return true
 }
 
@@ -202,6 +230,8 @@ func (l *accessLog) flush() {
 	l.mu.Lock()
 	lines := l.pendingLines
 	l.pendingLines, l.spareBuffer = l.spareBuffer[:0], nil
+	clear(l.bytesBySite)
+	l.extraBytes = 0
 	l.mu.Unlock()
 	l.spool.write(lines, l.log)
 	l.file.write(lines, l.log)

@@ -1,10 +1,14 @@
 package gate
 
 import (
+	"bytes"
 	"log/slog"
+	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"edgecdn/request/route"
 )
 
 // stalledOutput blocks each write until it is closed.
@@ -72,5 +76,50 @@ func TestSpoolIsStalledOnlyAfterItsTimeToCompress(t *testing.T) {
 			<-time.After(wait)
 			l.wantFirstDropAt(t, x, want)
 		})
+	}
+}
+
+func TestOneSitesFloodDropsOnlyItsOwnLines(t *testing.T) {
+	for _, stallsFirst := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			l, flood := burstLog(t)
+			flood.Request.Route = &route.Route{Host: "flood.test"}
+			quiet := &Exchange{listener: flood.listener}
+			quiet.Request.Route = &route.Route{Host: "quiet.test"}
+			limit := l.burstBytesMax
+			if stallsFirst {
+				l.stall(t, &l.file, flood)
+				limit = l.pendingBytesMax
+			}
+			l.wantFirstDropAt(t, flood, limit)
+			const quietLines = 500
+			for range quietLines {
+				l.write(flood, 0)
+				l.write(quiet, 0)
+			}
+			got := bytes.Count(l.pendingLines, []byte("quiet.test"))
+			dropped := l.stats.LogDropped.Load()
+			if got != quietLines || dropped != quietLines+1 {
+				t.Errorf("got %d lines of the quiet site and %d drops, want %d and %d", got, dropped, quietLines, quietLines+1)
+			}
+		})
+	}
+}
+
+func TestExtraRoomOfTheLogIsLimitedAndRenewed(t *testing.T) {
+	l, x := burstLog(t)
+	for range 2 {
+		l.stats.LogDropped.Store(0)
+		x.Request.Route = nil
+		l.wantFirstDropAt(t, x, l.burstBytesMax)
+		for site := range 5000 {
+			x.Request.Route = &route.Route{Host: strconv.Itoa(site)}
+			l.write(x, 0)
+		}
+		want := l.burstBytesMax + l.pendingBytesMax/2
+		if got := len(l.pendingLines); got > want || got < want-2*len(x.logLine) {
+			t.Errorf("many sites fill the buffer to %d bytes, want %d", got, want)
+		}
+		l.flush()
 	}
 }
