@@ -38,7 +38,7 @@ func (emit emitter) shareRefusals(r sharedResource, refused uint64, labels ...ad
 }
 
 func (emit emitter) shareHolders(r sharedResource, holders int64) {
-	emit.gauge("edge_share_holders", "Clients, origins, hosts and paths that hold a part of a limit.", float64(holders), r.label())
+	emit.gauge("edge_share_holders", "Clients, origins and paths that hold a part of a limit.", float64(holders), r.label())
 }
 
 // shares emits the metrics of a resource of the whole node.

@@ -1,6 +1,6 @@
 package store
 
-// disk_buffers.go divides the write buffers among hosts, so that one slow origin cannot keep all large files
+// disk_buffers.go divides the write buffers among origins, so that a slow one cannot keep all large files
 // off the disk.
 
 import (
@@ -9,20 +9,23 @@ import (
 	"edgecdn/internal/share"
 )
 
-// writeBuffers records the bytes in the buffers of open Writers, by Meta.Host.
+// writeBuffers records the bytes in the buffers of open Writers, by Meta.Origin.
 type writeBuffers struct {
 	mu      sync.Mutex
-	ledger  share.Ledger[uint64]
+	ledger  share.Ledger[int]
 	shares  share.Stats
 	refused int64
 }
 
-// take reports whether a host gets more bytes. One host gets up to hostMax, and all together an eighth more.
-func (b *writeBuffers) take(host uint64, bytes, hostMax int) bool {
+// bufferHolder returns the holder for a Meta.Origin. A ledger would not count the group 0.
+func bufferHolder(origin uint16) share.Holder[int] { return share.Holder[int]{Group: int(origin) + 1} }
+
+// take reports whether an origin gets more bytes. One origin gets up to originMax, and all together an eighth more.
+func (b *writeBuffers) take(origin uint16, bytes, originMax int) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	h := share.Holder[uint64]{Group: host}
-	verdict := b.ledger.Check(h, bytes, share.LimitFor(hostMax))
+	h := bufferHolder(origin)
+	verdict := b.ledger.Check(h, bytes, share.LimitFor(originMax))
 	if verdict != share.Allowed {
 		b.refused++
 		b.shares.CountRefusal(verdict, "")
@@ -32,10 +35,10 @@ func (b *writeBuffers) take(host uint64, bytes, hostMax int) bool {
 	return true
 }
 
-func (b *writeBuffers) release(host uint64, bytes int) {
+func (b *writeBuffers) release(origin uint16, bytes int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.ledger.Release(share.Holder[uint64]{Group: host}, bytes)
+	b.ledger.Release(bufferHolder(origin), bytes)
 }
 
 // stats returns a snapshot with only the fields for the buffers.

@@ -334,17 +334,18 @@ func TestDiskBuffers(t *testing.T) {
 	}
 }
 
-func TestOneHostLeavesWriteBuffersForOthers(t *testing.T) {
-	const bodyBytes, bodiesOfOneHost = 50_000, 16
+func TestOneOriginLeavesWriteBuffersForOthers(t *testing.T) {
+	const bodyBytes, bodiesOfOneOrigin = 50_000, 16
 	tune := smallTuning(osFS{})
-	tune.buffersMax = bodiesOfOneHost * bodyBytes
+	tune.buffersMax = bodiesOfOneOrigin * bodyBytes
 	r := startDisk(t, configsOf(64<<20, t.TempDir()), tune)
 	defer r.stop(t)
 	var writers []Writer
-	write := func(host uint64) error {
+	write := func(origin uint16) error {
 		tag := uint64(len(writers)+1) << 32
 		meta := testMeta(tag, bodyBytes)
-		meta.Host = host
+		meta.Host = tag // as with a wildcard name
+		meta.Origin = origin
 		w, err := r.Create(keyOf(r.Disk, len(writers)), meta)
 		if err != nil {
 			t.Fatal(err)
@@ -353,16 +354,16 @@ func TestOneHostLeavesWriteBuffersForOthers(t *testing.T) {
 		_, err = w.Write(testBody(tag, bodyBytes))
 		return err
 	}
-	for i := range bodiesOfOneHost {
+	for i := range bodiesOfOneOrigin {
 		if err := write(1); err != nil {
-			t.Fatalf("body %d of the only host: got %v, want a buffer", i, err)
+			t.Fatalf("body %d of the only origin: got %v, want a buffer", i, err)
 		}
 	}
 	if err := write(1); !errors.Is(err, ErrFull) {
-		t.Errorf("a body beyond the host's share: got %v, want ErrFull", err)
+		t.Errorf("a body beyond the origin's share: got %v, want ErrFull", err)
 	}
 	if err := write(2); err != nil {
-		t.Errorf("a body of another host: got %v, want a buffer", err)
+		t.Errorf("a body of another origin: got %v, want a buffer", err)
 	}
 	for _, w := range writers {
 		w.Abort()
