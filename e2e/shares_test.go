@@ -30,6 +30,8 @@ type sharedResource struct {
 
 	// hold is the target of the requests that hold one unit each. # stands for their number.
 	hold string
+	// manyNames gives each of those requests its own host name.
+	manyNames bool
 	// gauge is the metric that counts those units. Without it, the origin counts its open requests.
 	gauge string
 	// oneAddress and manyAddresses are the units that they get. If oneAddress is 0, clients have no share.
@@ -73,7 +75,7 @@ var sharedResources = []sharedResource{
 		name: "origin_lasting", origin: "lasting: 45", hold: "/events?#", gauge: "edge_lasting", oneAddress: 40, manyAddresses: 45,
 		fullMetric: "edge_origin_lasting_refused_total", probe: (*shareSites).getsEvents,
 	},
-	{name: "write_buffers", hold: "/large?hang=#", probe: (*shareSites).storesLargeFile},
+	{name: "write_buffers", hold: "/large?hang=#", manyNames: true, probe: (*shareSites).storesLargeFile},
 	{
 		name: "peer_requests", limits: "handlers: 2500", shield: true, hold: "/hang/#", manyAddresses: 1024,
 		probe: (*shareSites).usesShield, problem: "the requests to another node",
@@ -150,7 +152,7 @@ admin: {listen: "{admin}"}
 server: {http: ["{http}"], https: [], forwarded: {trust: [127.0.0.1]}, access_log: {format: "off"}, limits: {connections_per_address: 5000, %s}}
 store: {memory: {bytes: 32MiB}}
 origins: {greedy: {url: %[2]q, %[3]s %[4]s}, neighbour: {url: %[2]q, %[3]s}}
-hosts: [{names: [greedy.test], origin: greedy}, {names: [neighbour.test], origin: neighbour}]
+hosts: [{names: [greedy.test, "*.greedy.test"], origin: greedy}, {names: [neighbour.test], origin: neighbour}]
 `
 	if r.shield {
 		s.startWithShield(fmt.Sprintf(format, r.limits, origin.URL, "shield: fra,", r.origin))
@@ -232,7 +234,11 @@ func (s *shareSites) newRequest(host, target, address string) *http.Request {
 // holdOne sends a request that stays open until release.
 func (s *shareSites) holdOne(number int, address string) {
 	target := strings.Replace(s.hold, "#", strconv.Itoa(number), 1)
-	req := s.newRequest(greedyHost, target, address).WithContext(*s.holding.Load())
+	host := greedyHost
+	if s.manyNames {
+		host = fmt.Sprintf("%d.%s", number, greedyHost)
+	}
+	req := s.newRequest(host, target, address).WithContext(*s.holding.Load())
 	go s.client.tryDo(req)
 }
 

@@ -17,7 +17,7 @@ type sharedResource string
 const (
 	sharedHandlers          sharedResource = "handlers"
 	sharedLasting           sharedResource = "lasting"
-	sharedUploadMemory      sharedResource = "upload_memory"
+	sharedMemory            sharedResource = "memory"
 	sharedUnreadResponses   sharedResource = "unread_responses"
 	sharedPeerRequests      sharedResource = "peer_requests"
 	sharedWriteBuffers      sharedResource = "write_buffers"

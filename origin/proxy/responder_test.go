@@ -65,3 +65,11 @@ func TestRelayToDisconnectedClient(t *testing.T) {
 	want(t, "aborted", f.passThrough(disconnectedWriter{f.w}), true)
 	want(t, "dropped clients", f.proxy.Stats().ClientsDropped.Load(), 1)
 }
+
+func TestRelayTellsTheServerOfAWindow(t *testing.T) {
+	for _, http2 := range []bool{false, true} {
+		f := newFixture(t, route.Policy{}, map[string]reply{"main": {body: "ok", http2: http2}}, "", nil)
+		f.mustPassThrough()
+		want(t, "RelaysHTTP2", f.r.RelaysHTTP2, http2)
+	}
+}

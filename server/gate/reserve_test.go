@@ -37,7 +37,7 @@ func (f *shareFixture) reserveBytes() int64 {
 	return reserveRequests*each + each*3/4
 }
 
-func (f *shareFixture) measure(headroom int64) { f.SetMemoryHeadroom(headroom, f.reserveBytes()) }
+func (f *shareFixture) measure(headroom int64) { f.SetMemoryHeadroom(headroom, f.reserveBytes(), 0) }
 
 // uploadUntilRefused returns the uploads that are admitted.
 func (f *shareFixture) uploadUntilRefused(host string, client func() netip.AddrPort) (admitted []*Exchange) {
@@ -121,8 +121,10 @@ func TestReserveIsNotUsedWhileMemoryIsFree(t *testing.T) {
 	if !f.getsHit(1<<20, sameClient()) {
 		t.Error("a hit was refused, want it served")
 	}
-	if got := len(f.uploadUntilRefused("a.test", sameClient)); got != 10 {
-		t.Errorf("the holder got %d handlers, want the 10 of the headroom", got)
+	for range 10 {
+		if f.send(http.MethodPost, "b.test", "/", f.newClient()) == nil {
+			t.Fatal("a request was refused, want the 10 of the headroom admitted")
+		}
 	}
 	f.wantReserve(0, 0)
 }
@@ -160,11 +162,11 @@ func TestHitInTheReserveIsCountedWithoutAWindow(t *testing.T) {
 func TestMeasurementsDoNotRenewTheReserve(t *testing.T) {
 	f := filledFixture(t)
 	for range 100 {
-		f.SetMemoryHeadroom(0, 11*f.reserve.windowBytes)
+		f.SetMemoryHeadroom(0, 11*f.reserve.windowBytes, 0)
 		f.send(http.MethodPost, "b.test", "/", f.newClient())
 	}
 	f.wantReserve(10, 10)
-	f.SetMemoryHeadroom(0, 10*f.reserve.windowBytes)
+	f.SetMemoryHeadroom(0, 10*f.reserve.windowBytes, 0)
 	if f.getsHit(1<<20, f.newClient()) {
 		t.Error("a hit was served in the room of those windows, want a refusal")
 	}
@@ -222,7 +224,7 @@ func TestConnectionsAreAdmittedBeyondTheReserve(t *testing.T) {
 		{-100 * mib, 100 * mib, 16 * mib / assumedConnectionBytes},
 	} {
 		f := newShareFixture(t, true)
-		f.SetMemoryHeadroom(tt.headroom, tt.reserve)
+		f.SetMemoryHeadroom(tt.headroom, tt.reserve, 0)
 		for range 1000 {
 			f.Connections.Admit()
 		}
@@ -254,7 +256,7 @@ func TestReserveDoesNotDelayCrowding(t *testing.T) {
 		{-40 * mib, true, true},
 		{-49 * mib, false, false}, // a client that lost its connection could not open another
 	} {
-		f.SetMemoryHeadroom(tt.headroom, 32*mib)
+		f.SetMemoryHeadroom(tt.headroom, 32*mib, 0)
 		crowded := f.Connections.IdleTimeout(true).Shortened
 		nearlyFull := f.Connections.NearlyFull()
 		if crowded != tt.crowded || nearlyFull != tt.nearlyFull {

@@ -38,7 +38,7 @@ func newShareFixture(t *testing.T, severalOrigins bool) *shareFixture {
 		for _, x := range f.open {
 			x.End()
 		}
-		holders := f.stats.HandlerShares.Holders() + f.stats.LastingShares.Holders() + f.stats.UploadShares.Holders()
+		holders := f.stats.HandlerShares.Holders() + f.stats.LastingShares.Holders() + f.stats.MemoryShares.Holders()
 		if holders != 0 || f.stats.HandlersBusy.Load() != 0 {
 			t.Errorf("%d holders and %d busy handlers remain, want none", holders, f.stats.HandlersBusy.Load())
 		}

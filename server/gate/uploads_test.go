@@ -12,7 +12,7 @@ import (
 func uploadFixture(t *testing.T, windows int) *shareFixture {
 	f := newShareFixture(t, true)
 	f.SetLimits(Limits{SeveralOrigins: true})
-	f.SetMemoryHeadroom(int64(windows*f.uploads.windowBytes), 0)
+	f.SetMemoryHeadroom(int64(windows*f.memoryShares.uploadWindow), 0, 0)
 	return f
 }
 
@@ -44,13 +44,13 @@ func TestOneClientsUploadsFitInTheHeadroom(t *testing.T) {
 		t.Fatalf("got %d uploads, want 40", got)
 	}
 	refused := f.open[len(f.open)-1]
-	if refused.Status != http.StatusServiceUnavailable || f.stats.UploadShares.Refused.Load() != 20 {
-		t.Errorf("got status %d and %d refusals, want 503 and 20", refused.Status, f.stats.UploadShares.Refused.Load())
+	if refused.Status != http.StatusServiceUnavailable || f.stats.MemoryShares.Refused.Load() != 20 {
+		t.Errorf("got status %d and %d refusals, want 503 and 20", refused.Status, f.stats.MemoryShares.Refused.Load())
 	}
 	if f.upload(20<<20, f.newClient()) == nil {
 		t.Error("another client's upload was refused")
 	}
-	if f.upload(smallUploadBytes, sameClient()) == nil {
+	if f.upload(smallBodyBytes, sameClient()) == nil {
 		t.Error("the client's small form was refused")
 	}
 	f.open[0].End()
@@ -61,15 +61,15 @@ func TestOneClientsUploadsFitInTheHeadroom(t *testing.T) {
 }
 
 func TestUploadCountsWithWhatItCanBuffer(t *testing.T) {
-	window := int64(uploadFixture(t, 0).uploads.windowBytes)
+	window := int64(uploadFixture(t, 0).memoryShares.uploadWindow)
 	for _, tt := range []struct {
 		name         string
 		length, read int64
 		want         int
 	}{
 		{"half a window", window / 2, 0, 40},
-		{"unknown length, small", -1, smallUploadBytes, 60},
-		{"unknown length, large", -1, smallUploadBytes + 1, 20},
+		{"unknown length, small", -1, smallBodyBytes, 60},
+		{"unknown length, large", -1, smallBodyBytes + 1, 20},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			got := uploadFixture(t, 20).countUploads(tt.length, func(x *Exchange) {
@@ -96,7 +96,7 @@ func TestUploadWithoutAHandlerCountsForNothing(t *testing.T) {
 	f := uploadFixture(t, 100)
 	f.SetLimits(Limits{Handlers: 5})
 	f.countUploads(20<<20, func(*Exchange) {})
-	if got, want := f.uploads.ledger.Used(), 5*f.uploads.windowBytes; got != want {
+	if got, want := f.memoryShares.uploads.Used(), 5*f.memoryShares.uploadWindow; got != want {
 		t.Errorf("uploads count with %d bytes, want %d", got, want)
 	}
 }

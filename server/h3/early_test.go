@@ -299,7 +299,7 @@ func TestNoEarlyRequestIsReadWhileMemoryIsLow(t *testing.T) {
 		for range 40 { // more than the requests that are always admitted
 			defer v.server.listener.Begin(message.HTTP3).End()
 		}
-		g.SetMemoryHeadroom(-1<<20, 0)
+		g.SetMemoryHeadroom(-1<<20, 0, 0)
 		hit := v.get("/10")
 		v.wantCounts(0, 0, 0)
 		v.release()

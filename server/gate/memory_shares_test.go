@@ -1,0 +1,207 @@
+package gate
+
+import (
+	"net/http"
+	"net/netip"
+	"strconv"
+	"testing"
+
+	"edgecdn/request/message"
+	"edgecdn/request/relay"
+)
+
+// memoryFixture is a gate with roomy limits, on a node that has memoryForRequests.
+type memoryFixture struct {
+	*shareFixture
+	visitors int
+}
+
+const memoryForRequests = 90 << 20
+
+func newMemoryFixture(t *testing.T, severalOrigins bool) *memoryFixture {
+	f := &memoryFixture{shareFixture: newShareFixture(t, severalOrigins)}
+	f.SetLimits(Limits{Handlers: 100_000, Lasting: 100_000, SeveralOrigins: severalOrigins})
+	f.memoryShares.originWindow = 512 << 10
+	f.measureHeld(0)
+	return f
+}
+
+// measureHeld gives the gate a measurement without a reserve.
+func (f *memoryFixture) measureHeld(held int) {
+	f.SetMemoryHeadroom(int64(memoryForRequests-held), 0, int64(held))
+}
+
+func (f *memoryFixture) newVisitor() netip.AddrPort {
+	f.visitors++
+	return netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 1, byte(f.visitors >> 8), byte(f.visitors)}), 1000)
+}
+
+// heldResponse is a response that has begun, and stays open.
+type heldResponse struct {
+	length    int // 0 if unknown
+	fromHTTP2 bool
+	kind      relay.Kind
+}
+
+func (h heldResponse) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	req := message.FromContext(r.Context())
+	req.RelaysHTTP2 = h.fromHTTP2
+	if h.kind != 0 {
+		req.Server.BeginLasting(h.kind)
+	}
+	if h.length > 0 {
+		w.Header().Set("Content-Length", strconv.Itoa(h.length))
+	}
+	w.(http.Flusher).Flush()
+}
+
+// hold reports whether a request is admitted.
+func (f *memoryFixture) hold(host string, client netip.AddrPort, response heldResponse) bool {
+	x := f.send(http.MethodGet, host, "/", client)
+	if x != nil {
+		f.hooks.Handler = response
+		x.Serve(f.t.Context(), new(fakeStream))
+	}
+	return x != nil
+}
+
+// fill returns how many requests are admitted until one is refused. After each, a measurement shows measuredEach
+// bytes for it. With 0, no collection has finished.
+func (f *memoryFixture) fill(host string, client func() netip.AddrPort, response heldResponse, measuredEach int) int {
+	admitted := 0
+	for admitted < 5000 && f.hold(host, client(), response) {
+		admitted++
+		f.measureHeld(admitted * measuredEach)
+	}
+	return admitted
+}
+
+func TestOneClientOrOriginLeavesMemoryForOthers(t *testing.T) {
+	responses := []struct {
+		name     string
+		response heldResponse
+		kibEach  int
+	}{
+		{"WebSockets", heldResponse{kind: relay.WebSocket, fromHTTP2: true}, 56},
+		{"event streams", heldResponse{kind: relay.Events}, 80},
+		{"gRPC calls", heldResponse{kind: relay.GRPC, fromHTTP2: true}, 80},
+		{"small responses", heldResponse{length: smallBodyBytes, fromHTTP2: true}, 80},
+		{"downloads", heldResponse{length: 20 << 20}, 160},
+		{"downloads of unknown length", heldResponse{fromHTTP2: true}, 160},
+		{"downloads within a window", heldResponse{length: 256 << 10, fromHTTP2: true}, 480},
+		{"downloads with a window", heldResponse{length: 20 << 20, fromHTTP2: true}, 800},
+	}
+	holders := []struct {
+		name                      string
+		severalOrigins, oneClient bool
+		shareMiB                  int
+		otherHost                 string
+	}{
+		{"a client", false, true, 80, "a.test"},
+		{"a client at one of two origins", true, true, 72, "a.test"},
+		{"an origin", true, false, 80, "b.test"},
+	}
+	for _, r := range responses {
+		for _, h := range holders {
+			for _, measuredEach := range []int{0, r.kibEach << 10} {
+				t.Run(r.name+" of "+h.name, func(t *testing.T) {
+					f := newMemoryFixture(t, h.severalOrigins)
+					client := f.newVisitor
+					if h.oneClient {
+						client = sameClient
+					}
+					got := f.fill("a.test", client, r.response, measuredEach)
+					if want := (h.shareMiB<<10 + r.kibEach - 1) / r.kibEach; got != want {
+						t.Errorf("with %d bytes measured for each: got %d, want %d", measuredEach, got, want)
+					}
+					refused := f.stats.MemoryShares.Refused.Load()
+					if refused != 1 || f.stats.MemoryRefused.Load() != 1 {
+						t.Errorf("got %d refusals for a share, want 1", refused)
+					}
+					if !f.hold(h.otherHost, f.newVisitor(), r.response) {
+						t.Errorf("another client of %s was refused", h.otherHost)
+					}
+				})
+			}
+		}
+	}
+}
+
+func TestOnlyOriginKeepsAllMemory(t *testing.T) {
+	f := newMemoryFixture(t, false)
+	got := f.fill("a.test", f.newVisitor, heldResponse{kind: relay.Events}, requestBytes)
+	if want := (memoryForRequests - assumedRequestBytes) / requestBytes; got < want {
+		t.Errorf("got %d event streams, want %d", got, want)
+	}
+}
+
+// For example, event streams whose windows have filled.
+func TestShareFollowsAMeasurementAboveTheCounts(t *testing.T) {
+	f := newMemoryFixture(t, false)
+	if got := f.fill("a.test", sameClient, heldResponse{kind: relay.Events}, 512<<10); got != 160 {
+		t.Errorf("got %d event streams, want the 160 of 80 MiB", got)
+	}
+}
+
+func TestEstimatesForOneOriginRefuseNoOther(t *testing.T) {
+	f := newMemoryFixture(t, true)
+	download := heldResponse{length: 20 << 20, fromHTTP2: true}
+	f.fill("a.test", f.newVisitor, download, 0) // no window fills
+	if got := f.fill("b.test", f.newVisitor, download, 0); got < 100 {
+		t.Errorf("got %d downloads, want the 100 that fit in what was measured", got)
+	}
+}
+
+// Otherwise the memory that a share keeps free would let in a burst that a node with low memory refuses.
+func TestBurstBesideAWholeShareCountsWithWindows(t *testing.T) {
+	for _, tt := range []struct {
+		name     string
+		response *heldResponse
+		want     int
+	}{
+		{"requests that wait", nil, 21},
+		{"event streams of an HTTP/2 origin", &heldResponse{kind: relay.Events, fromHTTP2: true}, 21},
+		{"event streams of an HTTP/1.1 origin", &heldResponse{kind: relay.Events}, 50},
+	} {
+		f := newMemoryFixture(t, true)
+		f.fill("a.test", sameClient, heldResponse{kind: relay.Events}, requestBytes) // leaves 18 MiB
+		for range 50 {
+			if tt.response == nil {
+				f.send(http.MethodGet, "b.test", "/", f.newVisitor())
+			} else {
+				f.hold("b.test", f.newVisitor(), *tt.response)
+			}
+		}
+		if got := 51 - int(f.stats.MemoryRefused.Load()); got != tt.want {
+			t.Errorf("%s: got %d of 50, want %d", tt.name, got, tt.want)
+		}
+	}
+}
+
+func TestRequestsCountAsUsualOnceAWholeShareIsReleased(t *testing.T) {
+	f := newMemoryFixture(t, true)
+	f.fill("a.test", sameClient, heldResponse{kind: relay.Events}, requestBytes)
+	half := len(f.open) / 2
+	for _, x := range f.open[half:] {
+		x.End()
+	}
+	f.open = f.open[:half]
+	f.measureHeld(half * requestBytes)
+	if x := f.send(http.MethodGet, "b.test", "/", f.newVisitor()); x.memoryBytes != requestBytes {
+		t.Errorf("a request counts with %d bytes, want %d", x.memoryBytes, requestBytes)
+	}
+}
+
+func TestOriginBeyondItsShareKeepsPurgesAndItsPartOfTheReserve(t *testing.T) {
+	f := newMemoryFixture(t, true)
+	sockets := heldResponse{kind: relay.WebSocket}
+	held := int64(f.fill("a.test", f.newVisitor, sockets, webSocketBytes) * webSocketBytes)
+	f.SetMemoryHeadroom(memoryForRequests-held, 21*f.reserve.windowBytes, held)
+	for range 20 {
+		f.hold("a.test", f.newVisitor(), sockets)
+	}
+	f.wantReserve(0, 10)
+	if f.send("PURGE", "a.test", "/", f.newClient()) == nil {
+		t.Error("a purge was refused, want a handler")
+	}
+}
