@@ -6,6 +6,7 @@ package cache
 import (
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -18,8 +19,8 @@ func redirectsImageWithBounds(r *message.Request, status int) bool {
 	return status/100 == 3 && status != http.StatusNotModified && cachekey.ImageBounds(r).Shrinks()
 }
 
-// keepImageBounds adds r's width and height to the Location in fields, in place. It does so only if edge will remove
-// them again from the next request, so that no origin gets another URL than the redirect names.
+// keepImageBounds adds r's width and height to the Location in fields, in place. It does so only if they are edge's
+// in the next request too.
 func (c *Cache) keepImageBounds(fields []message.Field, r *message.Request, status int) []message.Field {
 	if !redirectsImageWithBounds(r, status) {
 		return fields
@@ -44,12 +45,21 @@ func (c *Cache) keepImageBounds(fields []message.Field, r *message.Request, stat
 	if before == nil || after == nil || cachekey.ImageBounds(before).Shrinks() || cachekey.ImageBounds(after) != bounds {
 		return fields
 	}
-	isSigned := after.Route.Credentials.Signature != nil
+	mayBeSigned := after.Route.Credentials.Signature != nil || addsParameter(r, before)
 	keepsKey := string(cachekey.AppendURL(nil, after)) == string(cachekey.AppendURL(nil, before))
-	if isSigned || after.Route.Bypass || !keepsKey {
+	if mayBeSigned || after.Route.Bypass || !keepsKey {
 		return fields
 	}
 	return message.Set(fields, "location", sized+locations[0][len(plain):])
+}
+
+// addsParameter reports whether the request that follows r has a parameter that r lacks. That parameter may sign the
+// whole query, and the origin does get the width if edge passes the request.
+func addsParameter(r, next *message.Request) bool {
+	requested := strings.Split(r.Query(), "&")
+	return slices.ContainsFunc(strings.Split(next.Query(), "&"), func(parameter string) bool {
+		return parameter != "" && !slices.Contains(requested, parameter)
+	})
 }
 
 // followOnSameHost returns the request that follows a redirect of r, or nil unless it is for r's host. Another name

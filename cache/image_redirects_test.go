@@ -18,7 +18,10 @@ func TestRedirectKeepsAnImagesWidth(t *testing.T) {
 	}
 	for _, c := range []struct{ query, location, want string }{
 		{"w=300", "/new/a.jpg", "/new/a.jpg?w=300"},
-		{"width=300&h=200", "b.png?v=2#top", "b.png?v=2&w=300&h=200#top"},
+		{"v=2&width=300&h=200", "b.png?v=2#top", "b.png?v=2&w=300&h=200#top"},
+		{"w=300", "/b.jpg?w=300", ""},
+		{"w=300", "/b.jpg?k=abc", ""},
+		{"v=2&w=300", "/b.jpg?v=2&k=abc", ""},
 		{"h=200", "http://a.test/a.jpg", "http://a.test/a.jpg?h=200"},
 		{"w=300", "/b.jpg?w=640", ""},
 		{"w=300", "/b.jpg?crop=1", ""},
