@@ -23,8 +23,9 @@ import (
 	"edgecdn/request/route"
 )
 
-// jobsPerImageWorker is how many jobs a node of a cluster runs for each of its workers, since most wait for an owner.
-const jobsPerImageWorker = 4
+// Most jobs of a node in a cluster wait for an owner. So for each of its workers, the node runs jobsPerImageWorker jobs,
+// of which one host gets hostJobsPerImageWorker.
+const hostJobsPerImageWorker, jobsPerImageWorker = 4, 16
 
 // ImageOwners gets copies of images from the other nodes of the PoP.
 type ImageOwners interface {

@@ -118,6 +118,7 @@ func TestPoPConvertsEachCopyOnce(t *testing.T) {
 		p.editAndPurge(r)
 		p.killTheOwner()
 		p.stallTheOwner()
+		p.crawlAtASlowOwner()
 		p.setRunning(nil)
 		listener.(*simListener).Close()
 		host.kill()
@@ -178,10 +179,12 @@ func (p *imagePoP) wantConversions(copies, timesEach int) {
 }
 
 // ownedBy returns a new URL of the shop that a node owns.
-func (p *imagePoP) ownedBy(owner *simNode) string {
+func (p *imagePoP) ownedBy(owner *simNode) string { return p.urlOwnedBy("shop.test", owner) }
+
+func (p *imagePoP) urlOwnedBy(host string, owner *simNode) string {
 	for {
 		p.requests++
-		r := &message.Request{Scheme: "http", Host: "shop.test", Target: fmt.Sprintf("/%d.jpg", p.requests)}
+		r := &message.Request{Scheme: "http", Host: host, Target: fmt.Sprintf("/%d.jpg", p.requests)}
 		r.Route, _ = owner.process.routes.match(r.Host, r.Target)
 		if owner.process.peers.Owner("fra", r) == owner.name {
 			return r.Host + r.Target
@@ -300,4 +303,20 @@ func (p *imagePoP) stallTheOwner() {
 	p.wantCopy(other, url, 2*popConversionTime)
 	p.wantCopy(owner, url, 2*popConversionTime)
 	p.wantConversions(1, 1)
+}
+
+// crawlAtASlowOwner checks that one site's jobs, which all wait for a busy owner, delay no other site's jobs.
+func (p *imagePoP) crawlAtASlowOwner() {
+	const photos = 40
+	owner, other := p.nodes[0], p.nodes[1]
+	p.locked(func() { p.isStalled[owner.name] = true })
+	for range photos {
+		p.get(other, p.ownedBy(owner), 320, "")
+	}
+	for _, n := range p.nodes[1:] {
+		p.wantCopy(other, p.urlOwnedBy("other.test", n), 2*popConversionTime)
+	}
+	p.locked(func() { clear(p.isStalled) })
+	time.Sleep((photos + 1) * popConversionTime)
+	p.wantConversions(photos+2, 1)
 }

@@ -49,3 +49,35 @@ func TestUnfinishedJobIsNotAddedAgain(t *testing.T) {
 		}
 	})
 }
+
+func TestOneHostsWaitingJobsLeaveWorkersToOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		held := make(chan struct{})
+		var began atomic.Int64
+		q := NewQueue(func(job Job) {
+			if job.Host == "slow.test" {
+				began.Add(1)
+				<-held
+			}
+		})
+		q.workersMax = 1
+		q.hostWorkersMax = 1
+		q.MultiplyWorkers(2, 3)
+		const jobs = 10
+		for i := range uint64(jobs) {
+			q.Add(Job{Host: "slow.test"}, 1<<40+i, 0)
+		}
+		for i := range uint64(jobs) {
+			q.Run(t.Context(), Job{Host: "other.test"}, 1<<41+i) // the bubble reports it if this waits for ever
+		}
+		synctest.Wait()
+		if began.Load() != 2 {
+			t.Errorf("%d of the slow host's jobs run, want 2", began.Load())
+		}
+		close(held)
+		q.Wait()
+		if began.Load() != jobs || len(q.running) != 0 {
+			t.Errorf("%d of %d jobs have run, and %v still count as running", began.Load(), jobs, q.running)
+		}
+	})
+}

@@ -26,7 +26,7 @@ const (
 	fieldVerdict  = "Edge-Verdict"
 
 	// An owner that has not sent a copy within imageCopyTimeout is asked for none during slowImagesSkip. Its workers
-	// may get no CPU time, and jobs that wait for it delay all others.
+	// may get no CPU time, and jobs that wait for it delay their hosts' other jobs.
 	imageCopyTimeout = 30 * time.Second
 	slowImagesSkip   = 5 * time.Minute
 	// inboundImageCopiesMax limits the concurrent requests for copies from all other nodes.
