@@ -174,7 +174,7 @@ func (s *Server) withSite(slots siteSlots, action publish.Action, handle siteHan
 		defer limit.release(c)
 		allowLongUpload(w, r)
 		var resp any
-		acquired, release, err := site.Acquire(action)
+		acquired, release, err := site.Acquire(action, change.Allowance)
 		if err == nil {
 			defer release()
 			resp, err = handle(r, acquired, change)

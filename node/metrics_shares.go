@@ -22,6 +22,7 @@ const (
 	sharedPeerRequests      sharedResource = "peer_requests"
 	sharedWriteBuffers      sharedResource = "write_buffers"
 	sharedPurges            sharedResource = "purges"
+	sharedPreviews          sharedResource = "previews"
 	sharedPublishBytes      sharedResource = "publish_bytes"
 	sharedOriginConcurrency sharedResource = "origin_concurrency"
 	sharedOriginConnections sharedResource = "origin_connections"

@@ -6,7 +6,6 @@ import (
 	"context"
 	"encoding/json"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -48,13 +47,17 @@ func (n *node) applySites(cfg *config.Config, table *route.Table) {
 	var hosts [][]string
 	var previewNames []string
 	_, shadowed := cfg.Origins[route.Published]
+	previewHosts := 0
 	for i := range cfg.Hosts {
+		if cfg.Hosts[i].Previews {
+			previewHosts++
+		}
 		if h := &cfg.Hosts[i]; !shadowed && h.UsesPublished() && len(h.SiteNames()) > 0 {
 			hosts, previewNames = append(hosts, h.Names), append(previewNames, h.PreviewNames()...)
 		}
 	}
 	n.sites.Apply(cfg.Publish, hosts, previewNames...)
-	n.sites.EnablePreviews(slices.ContainsFunc(cfg.Hosts, func(h route.Host) bool { return h.Previews }))
+	n.sites.SetPreviewHosts(previewHosts)
 	table.SetVersions(func(r *route.Route) func(string) string {
 		if r.Preview {
 			return n.sites.PreviewVersion
@@ -160,5 +163,6 @@ func (emit emitter) sites(sites *publish.Sites) {
 	emit.gauge("edge_publish_preview_bytes", "Disk space counted against publish.previews.bytes.", float64(sites.PreviewStats().Bytes.Load()))
 	emit.counter("edge_publish_previews_expired_total", "Previews deleted after publish.previews.ttl.", sites.PreviewStats().Expired.Load())
 	emit.shareRefusals(sharedPublishBytes, s.OverShare.Load())
+	emit.shareRefusals(sharedPreviews, sites.PreviewStats().OverShare.Load())
 	emit.tagged(s)
 }

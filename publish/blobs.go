@@ -40,6 +40,7 @@ const (
 
 type blobs struct {
 	dir            string
+	site           string // the name of the site
 	sites          *Sites
 	damageDetected atomic.Bool  // a blob was lost or became unreadable since the last maintenance
 	storedBytes    atomic.Int64 // the site's part of Stats.Bytes

@@ -48,8 +48,8 @@ func (s *Site) expired() bool { return s.IsPreview() && s.sites.previews.hasExpi
 func (s *Site) isLive() bool  { return len(s.currentState.Load().Versions) > 0 && !s.expired() }
 
 // Acquire returns the site to use for an upload, change or export. The site is not deleted until
-// release is called. Acquire fails if the action would exceed the maximum number of previews.
-func (s *Site) Acquire(action Action) (_ *Site, release func(), _ error) {
+// release is called. Acquire fails if the action would exceed the maximum number of previews, or the allowance.
+func (s *Site) Acquire(action Action, allowance Allowance) (_ *Site, release func(), _ error) {
 	if !s.IsPreview() {
 		return s, func() {}, nil
 	}
@@ -58,7 +58,7 @@ func (s *Site) Acquire(action Action) (_ *Site, release func(), _ error) {
 	p.lifecycleMu.Lock()
 	defer p.lifecycleMu.Unlock()
 	if action == Publish {
-		if err := p.checkCount(s.name); err != nil {
+		if err := p.checkCount(s.name, allowance); err != nil {
 			return nil, nil, err
 		}
 	} else if site := p.lookup(s.name); action != Remove && (site == nil || !site.isLive() && !site.hasPendingHeads.Load()) {
@@ -79,10 +79,16 @@ func (s *Sites) acquire(name string, publishing bool) (_ *Site, release func(), 
 	return s.previews.addUser(name, publishing)
 }
 
-func (p *previewSet) checkCount(name string) error {
-	counted := slices.DeleteFunc(p.list(), func(site *Site) bool { return !site.isLive() && site.usage.publishers == 0 })
+// isCounted reports whether a preview counts toward PreviewConfig.Max. The caller holds previewSet.lifecycleMu.
+func (s *Site) isCounted() bool { return s.isLive() || s.usage.publishers > 0 }
+
+func (p *previewSet) checkCount(name string, allowance Allowance) error {
+	counted := slices.DeleteFunc(p.list(), func(site *Site) bool { return !site.isCounted() })
 	if limit := p.cfg.Load().Previews.Max; len(counted) >= limit && !slices.Contains(counted, p.lookup(name)) {
 		return fail(ErrInvalid, "the limit of %d previews is reached: remove one with edge publish --remove, or raise publish.previews.max", limit)
+	}
+	if allowance == SiteShare {
+		return p.checkShareOfCount(name)
 	}
 	return nil
 }

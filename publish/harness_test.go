@@ -101,7 +101,9 @@ func (n *testNode) start() {
 		n.withLock(func() { restrictions = n.restrictions[name] })
 		return restrictions
 	})
-	sites.EnablePreviews(n.cfg.Previews != PreviewConfig{})
+	if n.cfg.Previews != (PreviewConfig{}) {
+		sites.SetPreviewHosts(1)
+	}
 	ctx, cancel := context.WithCancel(t.Context())
 	n.withLock(func() { n.Sites, n.ctx, n.peer.Reachable, n.peer.Dead = sites, ctx, true, false })
 	var running sync.WaitGroup

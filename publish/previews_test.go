@@ -20,7 +20,7 @@ func limitPreviews(nodes []*testNode, cfg PreviewConfig) {
 	for _, n := range nodes {
 		n.cfg = Config{Bytes: unit.MiB, Previews: cfg}
 		n.Apply(n.cfg, n.cluster.hosts)
-		n.EnablePreviews(true)
+		n.SetPreviewHosts(1)
 	}
 }
 
@@ -28,7 +28,7 @@ func limitPreviews(nodes []*testNode, cfg PreviewConfig) {
 func (n *testNode) changePreview(name string, action Action, index string, want error) {
 	n.cluster.t.Helper()
 	site, _ := n.Site(name, false)
-	site, release, err := site.Acquire(action)
+	site, release, err := site.Acquire(action, WholeLimit)
 	var l Listing
 	if err == nil {
 		defer release()
@@ -158,7 +158,7 @@ func TestPreviewsCannotUseProductionSpace(t *testing.T) {
 func TestAbandonedPreviewUploadIsDeleted(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, nodes []*testNode) {
 		site, _ := nodes[0].Site("branch-1", false)
-		site, release, _ := site.Acquire(Publish)
+		site, release, _ := site.Acquire(Publish, WholeLimit)
 		_, err := site.Unpack(bytes.NewReader(archive([]string{"index.html", "1"})), WholeLimit)
 		release()
 		if wait(time.Minute); err != nil || len(site.blobs.hashes()) != 1 {

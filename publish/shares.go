@@ -13,7 +13,7 @@ import (
 // Allowance is how much of Config.Bytes a request may fill.
 type Allowance uint8
 
-// The allowances. With a single published host, and for previews, both give the whole limit.
+// The allowances. With a single published host, both give the whole limit.
 const (
 	WholeLimit Allowance = iota // for operators
 	SiteShare                   // for a token that is limited to hosts
@@ -33,6 +33,9 @@ func (b *blobs) checkSpace(more int64, allowance Allowance) error {
 	err := b.sites.checkCapacity(more)
 	if err != nil || more == 0 {
 		return err
+	}
+	if allowance == SiteShare && b.sites.holdsPreviews() {
+		return b.sites.previews.checkShareOfBytes(b.site, more)
 	}
 	return b.checkShare(more, allowance)
 }
