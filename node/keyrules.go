@@ -166,6 +166,7 @@ func (k *keyRules) updateAtStart(hosts []route.Host, table *route.Table, order u
 
 func (k *keyRules) updateWith(hosts []route.Host, table *route.Table, order uint64, save func([]byte) error) error {
 	rules := route.KeyRulesOf(hosts)
+	rules.KeepForClosed(hosts, k.rules)
 	err := rules.UpdateSince(k.rules, order)
 	var text []byte
 	if err == nil {

@@ -194,6 +194,7 @@ func setVariableFiles(t *testing.T) (dir string, write func()) {
 	dir = t.TempDir()
 	values := map[string]string{
 		"OWN": startScriptedOrigin(t, "own"), "HASH": aliceHash, "LINKS": strings.Repeat("s", 32),
+		"PURGER": "192.0.2.2",
 	}
 	for name := range values {
 		t.Setenv(name+"_FILE", filepath.Join(dir, name))

@@ -9,7 +9,6 @@ import (
 	"slices"
 
 	"edgecdn/internal/sitefile"
-	"edgecdn/request/access/signedurl"
 )
 
 // LacksFile is the reason of a 503 for a request that needs a file that cannot be used.
@@ -49,26 +48,6 @@ func (h *Host) OriginNames() []string {
 	}
 	return names
 }
-
-// Closed returns what stands in for a host whose settings are not all known: a host that responds to every request
-// with 503. If keepsSite is set, the node goes on keeping the host's published files up to date.
-func (h *Host) Closed(keepsSite bool) Host {
-	closed := Host{Names: h.Names, Rules: []Rule{{Respond: lacksFileResponse}}, FormerSecrets: new(Secrets)}
-	if keepsSite {
-		closed.Origin = Published
-		closed.Previews = h.Previews
-	}
-	for p := range h.Policies {
-		if p.Access.Signed != nil {
-			verifier, _ := signedurl.Load(p.Access.Signed) // only the names of its parameters are used
-			closed.FormerSecrets.add(Credentials{Signature: verifier}, "")
-		}
-	}
-	return closed
-}
-
-// IsClosed reports whether h is a result of Closed.
-func (h *Host) IsClosed() bool { return h.FormerSecrets != nil }
 
 func (a *Access) files() []string {
 	if a.Signed == nil {
