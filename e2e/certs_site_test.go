@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
@@ -236,4 +237,29 @@ func TestCertsExternalAccountBinding(t *testing.T) {
 		f.wantEqual("the key is shown", strings.Contains(strings.ToLower(shown), wrongKey), false)
 		f.wantEqual("the account key was replaced", strings.Contains(shown, "replacing the ACME account"), false)
 	}
+}
+
+// A node that lacks a file for ACME serves its certificates, but sends the CA nothing until a reload finds the file.
+func TestCertsWithoutTheRootFile(t *testing.T) {
+	full(t)
+	f := newCertFleet(t, 1, longLifetime)
+	f.hostSettings = `}, {names: [localhost], origin: o` // a node with only one host would refuse to start
+	n := f.nodes[0]
+	f.start().addHosts(f.nodes, customerName)
+	serial := f.awaitCertificate(waitTimeout, customerName, "")
+	root := string(must(os.ReadFile(f.ca.root)))
+	n.kill()
+	f.wantEqual("error in removing the file", os.Remove(f.ca.root), nil)
+
+	connections := f.ca.acceptedConns.Load()
+	f.startNode(n)
+	eventually(t, "the stored certificate is served", func() bool { return n.servedSerial(customerName) == serial })
+	f.addHosts(f.nodes, "shop.customer.example")
+	wantAll(t, f.awaitFailure(n).LastError, f.ca.root)
+	f.wantEqual("connections to the CA", f.ca.acceptedConns.Load(), connections)
+
+	writeFile(t, f.ca.root, root)
+	edge(t, "reload", "--data", n.dataDir)
+	f.awaitCertificate(waitTimeout, "shop.customer.example", "")
+	f.wantEqual("orders", f.ca.orderCount(), 2)
 }
