@@ -42,7 +42,7 @@ func TestGuestFetchBeforeAVisitorCountsOnlyIfNoRequestFollows(t *testing.T) {
 	for name, c := range map[string]struct {
 		fail     http.HandlerFunc
 		isBroken bool
-		failures uint64
+		failures uint64 // and retries, because a successful retry would hide a failure that is not counted
 	}{
 		"503":   {func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) }, false, 0},
 		"reset": {func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, true, 0},
@@ -54,13 +54,14 @@ func TestGuestFetchBeforeAVisitorCountsOnlyIfNoRequestFollows(t *testing.T) {
 		"silent": {func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }, false, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			backend := newBackend(t)
+			backend, standby := newBackend(t), newBackend(t)
 			backend.setHandler(c.fail)
+			standby.setHandler(c.fail)
 			f := newPoolFixture(t, func(cfg *Config) {
 				if name == "silent" {
 					cfg.HeaderTimeout = 20 * time.Millisecond
 				}
-			}, backend.address)
+			}, backend.address, standby.address)
 			q := originRequest(f.request(t.Context(), "GET", "/", nil), "/", nil)
 			q.From.PrecedesVisitor = true
 			resp, _, err := f.Forward(q)
@@ -70,6 +71,7 @@ func TestGuestFetchBeforeAVisitorCountsOnlyIfNoRequestFollows(t *testing.T) {
 			f.waitIdle()
 			want(t, "the response is broken", errors.Is(err, client.ErrBrokenResponse), c.isBroken)
 			want(t, "failures", f.state().Endpoints[0].Failures, c.failures)
+			want(t, "attempts at the standby", f.state().Endpoints[1].Requests, c.failures)
 		})
 	}
 }
