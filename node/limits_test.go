@@ -108,6 +108,28 @@ func TestReserveIsShownBeforeAnybodyIsRefused(t *testing.T) {
 	}
 }
 
+func TestRefusalForAShareIsNotShownAsLowMemory(t *testing.T) {
+	var stats gate.Stats
+	var w limitMonitor
+	shown := func() (lines []string) {
+		for _, p := range w.problems(func(emit emitter) { emit.server(&stats) }, time.Now()) {
+			count, _, _ := strings.Cut(p.Detail, ";")
+			lines = append(lines, p.What+", "+count)
+		}
+		return lines
+	}
+	stats.MemoryShares.Refused.Add(3)
+	want := []string{"requests are refused: a client or an origin holds its whole share of the memory, 3 times"}
+	if got := shown(); !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	stats.MemoryRefused.Add(2)
+	want = append(want, "requests are refused: memory is low, 2 times")
+	if got := shown(); !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 func TestDamageIsShownForAnHour(t *testing.T) {
 	var w limitMonitor
 	start := time.Now()

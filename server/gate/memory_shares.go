@@ -7,6 +7,7 @@ package gate
 import (
 	"math"
 	"sync"
+	"time"
 
 	"edgecdn/internal/machine"
 	"edgecdn/internal/share"
@@ -24,6 +25,8 @@ const (
 	shareBytesMin = 8 << 20
 	// A client's uploads may hold uploadWindowsMin windows however small the headroom is. The reserve then decides.
 	uploadWindowsMin = 16
+	// settleTime is how long requests need to take what they count for. If they have not by then, the count is too high.
+	settleTime = time.Second
 )
 
 // memoryShares records the memory that the requests of each client and origin hold.
@@ -35,26 +38,45 @@ type memoryShares struct {
 	requests share.Ledger[group]
 	// uploads has the windows of request bodies, by client only. Most never fill, so they limit only further uploads.
 	uploads share.Ledger[group]
-	// The last measurement: what is free, and what all requests and connections hold.
-	headroom, measuredBytes int
+	// windows has the windows that requests might fill. They count only while memory is tight, and do not
+	// decide whether it is. Otherwise ordinary requests would keep it tight for ever.
+	windows share.Ledger[group]
 	// largest is the first holder that was beyond its share, for as long as it stays near that. It is otherwise zero.
-	largest holder
+	largest  holder
+	measured machine.Headroom
+	settled  recentMinimum // of requests.Used()
 }
+
+// recentMinimum is the least that an amount has been in this period of settleTime and in the previous one.
+type recentMinimum struct {
+	current, previous int
+	periodEnd         time.Time
+}
+
+func (m *recentMinimum) record(amount int, now time.Time) {
+	m.current = min(m.current, amount)
+	if now.After(m.periodEnd) {
+		m.previous, m.current = m.current, amount
+		m.periodEnd = now.Add(settleTime)
+	}
+}
+
+func (m *recentMinimum) value() int { return min(m.current, m.previous) }
 
 func (s *memoryShares) init(memory int64, stats *share.Stats) {
 	s.uploadWindow = UploadWindow(memory)
 	s.originWindow = machine.OriginWindow(memory)
 	s.requests.Stats = stats
 	s.uploads.Stats = stats
-	s.headroom = math.MaxInt / 16 // until memory is measured; the rule multiplies it
+	s.measured.Bytes = math.MaxInt / 16 // until memory is measured; the rule multiplies it
 }
 
-func (s *memoryShares) setMeasurement(headroom, held int64) {
+func (s *memoryShares) setMeasurement(measured machine.Headroom) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.headroom = int(headroom)
-	s.measuredBytes = int(held)
-	byLargest, free := s.weigh(s.largest)
+	s.measured = measured
+	s.settled.record(s.requests.Used(), measured.At)
+	byLargest, free := s.weigh(amountsOf(&s.requests, s.largest))
 	if byLargest == 0 || share.Allows(2*byLargest, free) {
 		s.largest = holder{}
 	}
@@ -62,49 +84,77 @@ func (s *memoryShares) setMeasurement(headroom, held int64) {
 
 // fitsUpload reports whether a client's uploads may buffer bytes more. The caller must hold s.mu.
 func (s *memoryShares) fitsUpload(client uint64, bytes int) bool {
-	return s.uploads.HeldBy(client)+bytes <= max(s.headroom, uploadWindowsMin*s.uploadWindow)
+	return s.uploads.HeldBy(client)+bytes <= max(int(s.measured.Bytes), uploadWindowsMin*s.uploadWindow)
 }
 
-// weigh returns what h's client and origin hold, and what is free for them. held is 0 if both hold little.
+// freeBytes includes what the memory cache would give back. Otherwise a share would protect a full cache
+// at the cost of requests. The caller must hold s.mu.
+func (s *memoryShares) freeBytes() int { return int(s.measured.Bytes + s.measured.Reclaimable) }
+
+// isPlentiful reports whether requests are known to hold less than a third of their memory. The caller must hold s.mu.
+func (s *memoryShares) isPlentiful() bool { return 2*int(s.measured.Held) < s.freeBytes() }
+
+// isTight reports whether someone holds a whole share, and not only by estimate. The caller must hold s.mu.
+func (s *memoryShares) isTight() bool { return s.largest != (holder{}) && !s.isPlentiful() }
+
+// amounts is what a client, its origin and everyone count for.
+type amounts struct{ client, origin, all int }
+
+func amountsOf(ledger *share.Ledger[group], h holder) amounts {
+	return amounts{ledger.HeldBy(h.Client), ledger.HeldByGroup(h.Group), ledger.Used()}
+}
+
+func (a amounts) plus(b amounts) amounts {
+	return amounts{a.client + b.client, a.origin + b.origin, a.all + b.all}
+}
+
+// weigh returns what a client and its origin hold, and what is free for them. held is 0 if both hold little.
 // The caller must hold s.mu.
-func (s *memoryShares) weigh(h holder) (held, free int) {
-	byClient := s.requests.HeldBy(h.Client)
-	byOrigin := s.requests.HeldByGroup(h.Group)
-	most := max(byClient, byOrigin)
+func (s *memoryShares) weigh(counted amounts) (held, free int) {
+	most := max(counted.client, counted.origin)
 	if most < shareBytesMin {
-		return 0, s.headroom
+		return 0, s.freeBytes()
 	}
-	held = byClient + byOrigin
-	counted := s.requests.Used()
-	if s.measuredBytes > counted { // requests hold more than they count for, such as windows that have filled
-		return int(float64(held) * float64(s.measuredBytes) / float64(counted)), s.headroom
+	held = counted.client + counted.origin
+	measured := int(s.measured.Held)
+	if measured > counted.all { // requests hold more than they count for, such as windows that have filled
+		return int(float64(held) * float64(measured) / float64(counted.all)), s.freeBytes()
 	}
-	// What the measurement does not show may still be taken. Estimates for others refuse nobody, so h answers
+	// What the measurement does not show may still be taken. Estimates for others refuse nobody, so a holder answers
 	// for no more of that than it holds.
-	unmeasured := min(counted-s.measuredBytes, most)
-	return held, s.headroom - unmeasured
+	unmeasured := min(counted.all-measured, most)
+	if s.isPlentiful() { // windows that have stayed empty refuse nobody
+		recent := max(counted.all-s.settled.value(), 0)
+		unmeasured = min(unmeasured, int(s.measured.Unchecked)+recent)
+	}
+	return held, s.freeBytes() - unmeasured
 }
 
-// admitMemory counts the request until releaseMemory, and reports whether memory allows it. A request beyond its
+// allows reports whether a client and its origin are within their share. The caller must hold s.mu.
+func (s *memoryShares) allows(counted amounts) bool {
+	held, free := s.weigh(counted)
+	return held == 0 || share.Allows(held, free)
+}
+
+// admitMemory counts the request until releaseMemory, if the verdict is share.Allowed. A request beyond its
 // share is treated as if memory were low: it runs only in the reserve. A purge needs no reserve.
-func (x *Exchange) admitMemory(limits *Limits) bool {
+func (x *Exchange) admitMemory(limits *Limits) share.Verdict {
 	g, req := x.listener.Gate, &x.Request
 	inShare, ok := x.takeMemory(limits)
 	if !ok {
-		g.stats.MemoryShares.CountRefusal(share.OverShare, "")
-		return false
+		return share.OverShare
 	}
 	isLow := g.LacksMemory()
 	x.overMemoryShare = !inShare && !isLow && g.Inflight() > minAdmittedCount
 	needsReserve := (isLow || x.overMemoryShare) && !req.Route.IsPurge(req.Method)
 	if !needsReserve || x.enterReserve() {
-		return true
-	}
-	if x.overMemoryShare {
-		g.stats.MemoryShares.CountRefusal(share.OverShare, "")
+		return share.Allowed
 	}
 	x.releaseMemory()
-	return false
+	if isLow {
+		return share.Full
+	}
+	return share.OverShare
 }
 
 // takeMemory counts the request, unless its body does not fit beside its client's other uploads.
@@ -121,15 +171,17 @@ func (x *Exchange) takeMemory(limits *Limits) (inShare, ok bool) {
 		x.uploadBytes = upload
 	}
 	checked := limits.checkedAs(x.holder)
-	held, free := s.weigh(checked)
-	inShare = held == 0 || share.Allows(held, free)
+	counted := amountsOf(&s.requests, checked)
+	inShare = s.allows(counted)
 	if !inShare && s.largest == (holder{}) {
 		s.largest = checked
 	}
-	x.memoryBytes = requestBytes
-	if s.largest != (holder{}) { // little is left, and a burst would fill its windows before its responses are counted
-		x.memoryBytes = downloadBytesWith(s.originWindow)
+	if s.isTight() { // a burst would fill its windows before its responses are counted
+		inShare = inShare && s.allows(counted.plus(amountsOf(&s.windows, checked)))
+		x.windowBytes = downloadBytesWith(s.originWindow) - requestBytes
+		s.windows.Take(x.holder, x.windowBytes)
 	}
+	x.memoryBytes = requestBytes
 	s.requests.Take(x.holder, x.memoryBytes)
 	return inShare, true
 }
@@ -169,14 +221,14 @@ func (x *Exchange) countResponse(framing Framing) {
 		bytes = requestBytes
 	case hasWindow && framing.Length > 0:
 		bytes = downloadBytesWith(int(min(framing.Length, int64(x.listener.memoryShares.originWindow))))
-	case hasWindow && x.memoryBytes > requestBytes:
+	case hasWindow && x.windowBytes != 0:
 		return // it was admitted with a window, and may fill that at any time
 	case x.longLived != nil:
 		bytes = requestBytes
 	default:
 		bytes = downloadBytes
 	}
-	if bytes != x.memoryBytes {
+	if bytes != x.memoryBytes || x.windowBytes != 0 {
 		x.setMemoryBytes(bytes)
 	}
 }
@@ -192,12 +244,17 @@ func (x *Exchange) releaseMemory() {
 	}
 }
 
+// setMemoryBytes replaces all that the request counts for, apart from its body.
 func (x *Exchange) setMemoryBytes(bytes int) {
 	s := &x.listener.memoryShares
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.requests.Take(x.holder, bytes-x.memoryBytes)
 	x.memoryBytes = bytes
+	if x.windowBytes != 0 {
+		s.windows.Release(x.holder, x.windowBytes)
+		x.windowBytes = 0
+	}
 }
 
 func (x *Exchange) setUploadBytes(bytes int) {

@@ -5,7 +5,9 @@ import (
 	"net/netip"
 	"strconv"
 	"testing"
+	"time"
 
+	"edgecdn/internal/machine"
 	"edgecdn/request/message"
 	"edgecdn/request/relay"
 )
@@ -28,7 +30,7 @@ func newMemoryFixture(t *testing.T, severalOrigins bool) *memoryFixture {
 
 // measureHeld gives the gate a measurement without a reserve.
 func (f *memoryFixture) measureHeld(held int) {
-	f.SetMemoryHeadroom(int64(memoryForRequests-held), 0, int64(held))
+	f.SetMemoryHeadroom(machine.Headroom{Bytes: int64(memoryForRequests - held), Held: int64(held)})
 }
 
 func (f *memoryFixture) newVisitor() netip.AddrPort {
@@ -115,8 +117,8 @@ func TestOneClientOrOriginLeavesMemoryForOthers(t *testing.T) {
 						t.Errorf("with %d bytes measured for each: got %d, want %d", measuredEach, got, want)
 					}
 					refused := f.stats.MemoryShares.Refused.Load()
-					if refused != 1 || f.stats.MemoryRefused.Load() != 1 {
-						t.Errorf("got %d refusals for a share, want 1", refused)
+					if low := f.stats.MemoryRefused.Load(); refused != 1 || low != 0 {
+						t.Errorf("got %d refusals for a share and %d for low memory, want 1 and 0", refused, low)
 					}
 					if !f.hold(h.otherHost, f.newVisitor(), r.response) {
 						t.Errorf("another client of %s was refused", h.otherHost)
@@ -172,7 +174,7 @@ func TestBurstBesideAWholeShareCountsWithWindows(t *testing.T) {
 				f.hold("b.test", f.newVisitor(), *tt.response)
 			}
 		}
-		if got := 51 - int(f.stats.MemoryRefused.Load()); got != tt.want {
+		if got := 51 - int(f.stats.MemoryShares.Refused.Load()); got != tt.want {
 			t.Errorf("%s: got %d of 50, want %d", tt.name, got, tt.want)
 		}
 	}
@@ -187,8 +189,93 @@ func TestRequestsCountAsUsualOnceAWholeShareIsReleased(t *testing.T) {
 	}
 	f.open = f.open[:half]
 	f.measureHeld(half * requestBytes)
-	if x := f.send(http.MethodGet, "b.test", "/", f.newVisitor()); x.memoryBytes != requestBytes {
-		t.Errorf("a request counts with %d bytes, want %d", x.memoryBytes, requestBytes)
+	if x := f.send(http.MethodGet, "b.test", "/", f.newVisitor()); x.memoryBytes+x.windowBytes != requestBytes {
+		t.Errorf("a request counts with %d bytes, want %d", x.memoryBytes+x.windowBytes, requestBytes)
+	}
+}
+
+// countWaiting sends requests that wait for their origin, and returns how many are admitted.
+func (f *memoryFixture) countWaiting(host string, requests int) (admitted int) {
+	for range requests {
+		if f.send(http.MethodGet, host, "/", f.newVisitor()) != nil {
+			admitted++
+		}
+	}
+	return admitted
+}
+
+// The requests that came meanwhile must not keep their origin at its share with windows that they only might fill.
+func TestOriginRecoversOnceAWholeShareIsReleased(t *testing.T) {
+	f := newMemoryFixture(t, true)
+	f.fill("a.test", sameClient, heldResponse{kind: relay.Events}, requestBytes)
+	streams := f.open
+	f.open = nil
+	for _, x := range streams { // visitors take the place of the client's streams
+		x.End()
+		if f.send(http.MethodGet, "a.test", "/", f.newVisitor()) == nil || len(f.open) > 150 {
+			f.open[len(f.open)-1].End()
+			f.open = f.open[:len(f.open)-1]
+		}
+		f.measureHeld(f.memoryShares.requests.Used())
+	}
+	if got := f.countWaiting("a.test", 150); got != 150 {
+		t.Errorf("got %d more requests, want 150", got)
+	}
+	for _, x := range f.open {
+		x.End()
+	}
+	f.open = nil
+	if s := &f.memoryShares; s.requests.Used() != 0 || s.windows.Used() != 0 {
+		t.Errorf("%d and %d bytes still count, want none", s.requests.Used(), s.windows.Used())
+	}
+}
+
+func TestEstimatesAloneMakeNoOtherRequestCountWithAWindow(t *testing.T) {
+	f := newMemoryFixture(t, true)
+	f.fill("a.test", sameClient, heldResponse{length: 20 << 20, fromHTTP2: true}, 0) // no window fills
+	if got := f.countWaiting("b.test", 300); got != 300 {
+		t.Errorf("got %d waiting requests, want 300", got)
+	}
+}
+
+func TestShareIncludesWhatTheCacheGivesBack(t *testing.T) {
+	f := newMemoryFixture(t, true)
+	admitted := 0
+	for f.hold("a.test", f.newVisitor(), heldResponse{kind: relay.WebSocket}) {
+		admitted++
+		held := int64(admitted * webSocketBytes)
+		f.SetMemoryHeadroom(machine.Headroom{Bytes: memoryForRequests - held, Reclaimable: memoryForRequests / 2, Held: held})
+	}
+	if f.stats.MemoryRefused.Load() != 1 {
+		t.Errorf("WebSocket %d was refused before memory was low, so the cache would never be halved", admitted+1)
+	}
+}
+
+// The window of a download stays empty if its origin is slower than its client.
+func TestWindowsThatStayEmptyRefuseNobody(t *testing.T) {
+	download := heldResponse{length: 20 << 20, fromHTTP2: true}
+	for _, tt := range []struct {
+		name            string
+		held, unchecked int64
+		want            int
+	}{
+		{"little was allocated", 0, 0, 300},
+		{"no collection has shown what was allocated", 0, memoryForRequests, 103},
+		{"a third of the memory is held", memoryForRequests / 3, 0, 103},
+	} {
+		f := newMemoryFixture(t, true)
+		now := time.Now()
+		admitted := 0
+		for range 300 { // five a second
+			now = now.Add(200 * time.Millisecond)
+			f.SetMemoryHeadroom(machine.Headroom{At: now, Bytes: memoryForRequests - tt.held, Held: tt.held, Unchecked: tt.unchecked})
+			if f.hold("a.test", f.newVisitor(), download) {
+				admitted++
+			}
+		}
+		if admitted != tt.want {
+			t.Errorf("%s: got %d downloads, want %d", tt.name, admitted, tt.want)
+		}
 	}
 }
 
@@ -196,7 +283,7 @@ func TestOriginBeyondItsShareKeepsPurgesAndItsPartOfTheReserve(t *testing.T) {
 	f := newMemoryFixture(t, true)
 	sockets := heldResponse{kind: relay.WebSocket}
 	held := int64(f.fill("a.test", f.newVisitor, sockets, webSocketBytes) * webSocketBytes)
-	f.SetMemoryHeadroom(memoryForRequests-held, 21*f.reserve.windowBytes, held)
+	f.SetMemoryHeadroom(machine.Headroom{Bytes: memoryForRequests - held, Reserve: 21 * f.reserve.windowBytes, Held: held})
 	for range 20 {
 		f.hold("a.test", f.newVisitor(), sockets)
 	}

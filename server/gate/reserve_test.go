@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"edgecdn/cache"
+	"edgecdn/internal/machine"
 	"edgecdn/request/message"
 	"edgecdn/request/relay"
 )
@@ -37,7 +38,9 @@ func (f *shareFixture) reserveBytes() int64 {
 	return reserveRequests*each + each*3/4
 }
 
-func (f *shareFixture) measure(headroom int64) { f.SetMemoryHeadroom(headroom, f.reserveBytes(), 0) }
+func (f *shareFixture) measure(headroom int64) {
+	f.SetMemoryHeadroom(machine.Headroom{Bytes: headroom, Reserve: f.reserveBytes()})
+}
 
 // uploadUntilRefused returns the uploads that are admitted.
 func (f *shareFixture) uploadUntilRefused(host string, client func() netip.AddrPort) (admitted []*Exchange) {
@@ -162,11 +165,11 @@ func TestHitInTheReserveIsCountedWithoutAWindow(t *testing.T) {
 func TestMeasurementsDoNotRenewTheReserve(t *testing.T) {
 	f := filledFixture(t)
 	for range 100 {
-		f.SetMemoryHeadroom(0, 11*f.reserve.windowBytes, 0)
+		f.SetMemoryHeadroom(machine.Headroom{Reserve: 11 * f.reserve.windowBytes})
 		f.send(http.MethodPost, "b.test", "/", f.newClient())
 	}
 	f.wantReserve(10, 10)
-	f.SetMemoryHeadroom(0, 10*f.reserve.windowBytes, 0)
+	f.SetMemoryHeadroom(machine.Headroom{Reserve: 10 * f.reserve.windowBytes})
 	if f.getsHit(1<<20, f.newClient()) {
 		t.Error("a hit was served in the room of those windows, want a refusal")
 	}
@@ -224,7 +227,7 @@ func TestConnectionsAreAdmittedBeyondTheReserve(t *testing.T) {
 		{-100 * mib, 100 * mib, 16 * mib / assumedConnectionBytes},
 	} {
 		f := newShareFixture(t, true)
-		f.SetMemoryHeadroom(tt.headroom, tt.reserve, 0)
+		f.SetMemoryHeadroom(machine.Headroom{Bytes: tt.headroom, Reserve: tt.reserve})
 		for range 1000 {
 			f.Connections.Admit()
 		}
@@ -256,7 +259,7 @@ func TestReserveDoesNotDelayCrowding(t *testing.T) {
 		{-40 * mib, true, true},
 		{-49 * mib, false, false}, // a client that lost its connection could not open another
 	} {
-		f.SetMemoryHeadroom(tt.headroom, 32*mib, 0)
+		f.SetMemoryHeadroom(machine.Headroom{Bytes: tt.headroom, Reserve: 32 * mib})
 		crowded := f.Connections.IdleTimeout(true).Shortened
 		nearlyFull := f.Connections.NearlyFull()
 		if crowded != tt.crowded || nearlyFull != tt.nearlyFull {

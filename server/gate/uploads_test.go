@@ -6,13 +6,15 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+
+	"edgecdn/internal/machine"
 )
 
 // uploadFixture returns a gate whose only measurement has left room for this many windows.
 func uploadFixture(t *testing.T, windows int) *shareFixture {
 	f := newShareFixture(t, true)
 	f.SetLimits(Limits{SeveralOrigins: true})
-	f.SetMemoryHeadroom(int64(windows*f.memoryShares.uploadWindow), 0, 0)
+	f.SetMemoryHeadroom(machine.Headroom{Bytes: int64(windows * f.memoryShares.uploadWindow)})
 	return f
 }
 

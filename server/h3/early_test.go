@@ -15,6 +15,7 @@ import (
 	"github.com/quic-go/quic-go"
 	"github.com/quic-go/quic-go/testutils/simnet"
 
+	"edgecdn/internal/machine"
 	"edgecdn/request/message"
 	"edgecdn/request/route"
 )
@@ -299,7 +300,7 @@ func TestNoEarlyRequestIsReadWhileMemoryIsLow(t *testing.T) {
 		for range 40 { // more than the requests that are always admitted
 			defer v.server.listener.Begin(message.HTTP3).End()
 		}
-		g.SetMemoryHeadroom(-1<<20, 0, 0)
+		g.SetMemoryHeadroom(machine.Headroom{Bytes: -1 << 20})
 		hit := v.get("/10")
 		v.wantCounts(0, 0, 0)
 		v.release()
