@@ -252,7 +252,7 @@ func TestEveryCounterIsExported(t *testing.T) {
 		stats any
 		emit  func(emitter, any)
 	}{
-		{new(gate.Stats), func(e emitter, s any) { e.server(s.(*gate.Stats)) }},
+		{new(gate.Stats), func(e emitter, s any) { emitServerWithoutSums(e, s.(*gate.Stats)) }},
 		{new(history.Stats), func(e emitter, s any) { e.tagged(s) }},
 		{new(measure.Stats), func(e emitter, s any) { e.tagged(s) }},
 		{new(prefetch.Stats), func(e emitter, s any) { e.tagged(s) }},
@@ -293,6 +293,16 @@ func TestEveryCounterIsExported(t *testing.T) {
 			t.Errorf("%s is in no metric", name)
 		}
 	}
+}
+
+// emitServerWithoutSums takes the refusals for a share out of the one sample that adds them to another counter.
+func emitServerWithoutSums(emit emitter, stats *gate.Stats) {
+	emitter(func(s admin.Sample) {
+		if s.Name == "edge_requests_refused_total" && s.Labels[0].Value == "memory" {
+			s.Value -= float64(stats.MemoryShares.Refused.Load())
+		}
+		emit(s)
+	}).server(stats)
 }
 
 // newPurgeReplicator returns the purge.Replicator of a node without a cluster.
