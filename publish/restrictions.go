@@ -72,7 +72,8 @@ func (s *Site) acceptRestrictions(ctx context.Context) bool {
 	if last := s.restrictions.Load(); last != nil && *last == now {
 		return true
 	}
-	if s.wasRestricted() && len(s.currentState.Load().Versions) > 0 && (!s.confirmLatestState(ctx) || s.host() != h) {
+	needsConfirmation := s.wasRestricted() && len(s.currentState.Load().Versions) > 0
+	if needsConfirmation && (!s.confirmLatestState(ctx) || !s.isServedAs(h.names, now)) {
 		s.invalidateCache()
 		return false
 	}
@@ -81,6 +82,13 @@ func (s *Site) acceptRestrictions(ctx context.Context) bool {
 	s.restrictions.Store(&now)
 	_ = s.writeJSON(restrictionsFile, now) // on failure, the next startup queries the peers again
 	return true
+}
+
+// isServedAs reports whether the site's host has these names and restrictions. Each reload creates new hosts, even
+// if it changes nothing.
+func (s *Site) isServedAs(names []string, restrictions string) bool {
+	h := s.host()
+	return h != nil && slices.Equal(h.names, names) && s.sites.restrictionsOf(names[0]) == restrictions
 }
 
 // confirmLatestState loads the latest state from the peers, and reports whether that succeeded and more

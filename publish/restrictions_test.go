@@ -3,7 +3,9 @@ package publish
 import (
 	"fmt"
 	"os"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -95,6 +97,26 @@ func TestChangedRestrictionsKeepTheSite(t *testing.T) {
 		c.configure([]string{intranetHost}, []string{testHost})
 		c.restrict(intranetHost, "password")
 		c.wantSites("private", "private")
+	})
+}
+
+// Saving edge.yaml and running edge reload makes two reloads, a moment apart.
+func TestRepeatedReloadFailsNoRequestThatConfirmsRestrictions(t *testing.T) {
+	withBothStorageNames(t, 3, func(t *testing.T, c *testCluster) {
+		a := c.nodes[0]
+		c.restrict(intranetHost, "password", testHost, "password")
+		a.wantContent("", "private")
+		synctest.Wait()
+		var reloaded atomic.Bool
+		restrictionsOf := a.restrictionsOf
+		a.restrictionsOf = func(name string) string {
+			if !reloaded.Swap(true) {
+				a.Apply(a.cfg, c.hosts)
+			}
+			return restrictionsOf(name)
+		}
+		a.restrict(intranetHost, "another password", testHost, "another password")
+		a.wantContent("", "private")
 	})
 }
 
