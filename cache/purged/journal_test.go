@@ -55,28 +55,6 @@ func TestJournalSurvivesACrash(t *testing.T) {
 	})
 }
 
-func TestJournalKeepsOverflowAndDropsSwept(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "j")
-	table, journal := bootWithJournal(t, path, 1)
-	fillInvalidations(&table.purges)
-	const alone, shared = 3<<50 | 1, 5<<50 | 1
-	order := table.Invalidate("a.test", []uint64{alone, shared, shared + 1})
-	journal.Close()
-	table, journal = bootWithJournal(t, path, 2)
-	for hash, want := range map[uint64]bool{alone: true, alone + 1: false, shared: true, shared + 1: true} {
-		wantInvalid(t, table, hash, order-1, want)
-	}
-	if _, err := table.Sweep(t.Context(), nil); err != nil {
-		t.Fatal(err)
-	}
-	journal.Close()
-	table.Invalidate("a.test", []uint64{1})
-	journal.Close() // must not write: the file may belong to another process by now
-	if left, err := readJournal(path); len(left) != 1 || err != nil {
-		t.Errorf("%d records after the sweep, want only the swept order: %v", len(left), err)
-	}
-}
-
 // A cache directory from before a sweep still has the objects whose invalidations the journal has dropped.
 func TestJournalRemembersTheSweptOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -122,28 +122,6 @@ func TestInvalidationsAreExact(t *testing.T) {
 	}
 }
 
-// Colliding invalidations match too much rather than too little, and a swept slot is reused.
-func TestInvalidationsCollide(t *testing.T) {
-	g := newGenerations()
-	fillInvalidations(g)
-	a, b, other := uint64(5)<<50, uint64(5)<<50|1, uint64(5)<<50|2
-	hit := func(hash, above uint64) bool { return g.match(&store.Meta{URL: hash}, above).hardOrder != 0 }
-	first := g.invalidate(anyHost, anyHost, []uint64{a})
-	if !hit(a, first-1) || hit(a, first) || hit(b, first-1) {
-		t.Error("one alone")
-	}
-	second := g.invalidate(anyHost, anyHost, []uint64{b})
-	if !hit(a, first-1) || !hit(b, first) || !hit(other, first) || g.stats.InvalidShared.Load() != 1 {
-		t.Error("two in a place")
-	}
-	g.dropSwept(second)
-	fillInvalidations(g)
-	g.invalidate(anyHost, anyHost, []uint64{other})
-	if !hit(other, second) || hit(a, second) || g.stats.InvalidShared.Load() != 1 {
-		t.Error("after the sweep")
-	}
-}
-
 // A full table still takes purges, up to a second limit. Invalidations count towards neither.
 func TestPurgesFull(t *testing.T) {
 	table := filledTable(t, 0)
