@@ -144,8 +144,6 @@ func (h *Host) checkRule(at string, rule *Rule, earlier []Rule, refuse reporter)
 	case rule.Access.limitsClients(), rule.respondsWith(http.StatusUnauthorized, http.StatusForbidden),
 		h.ruleMayRemoveMethods(rule, earlier):
 		rule.When.reportPatterns(at, checks, refuse)
-	case rule.respondsWith(http.StatusNotFound): // it may hide a folder, or stand for one deleted page
-		rule.When.reportPatterns(at, []patternCheck{shallowStarProblem, unhiddenFolderProblem}, refuse)
 	case rule.restricts(): // pages that are gone, and forms, often end in a slash
 		rule.When.reportPatterns(at, []patternCheck{shallowStarProblem}, refuse)
 	}
