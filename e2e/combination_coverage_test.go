@@ -62,9 +62,17 @@ var comboOutcomes = func() map[string]func(*comboVisit, *comboResponse) bool {
 	return all
 }()
 
-func wantComboCoverage(t *testing.T, coverage *counterMap) {
+// comboShares are exercised by the last rounds, which only TestCombinations has. The shares of memory are not listed,
+// because their round may be skipped.
+var comboShares = []string{
+	"share of handlers", "share of spare handlers", "share of the access log", "share of write_buffers",
+}
+
+func wantComboCoverage(t *testing.T, coverage *counterMap, more ...string) {
 	want := []string{"requests", "reload", "restart", "tunnel", "dcz", "fetch as a guest", "confirmation", checkExactlyOnce,
-		"ticket", "login service with try", "limited token on 1 nodes", "limited token on 3 nodes", "image copy from an owner"}
+		"ticket", "login service with try", "limited token on 1 nodes", "limited token on 3 nodes",
+		"image copy from an owner", "missing files on 1 nodes", "missing files on 3 nodes"}
+	want = append(want, more...)
 	for _, request := range []string{"origin request", "upload to an origin with both versions"} {
 		want = append(want, request+" over HTTP/1.1", request+" over HTTP/2.0")
 	}

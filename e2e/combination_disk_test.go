@@ -50,10 +50,7 @@ func runDiskHits(t *testing.T, program string) {
 // newDiskSite returns a site with a variant of each resource for each visitor, and an access check on each folder.
 func newDiskSite(r *comboRound) *comboSite {
 	const resources, size = 60, 120_000
-	s := newComboSite(r, "disk", onApplication)
-	s.normalisePath = pathNormalisers[0].read
-	s.origin = s.startServer(newDice(r.seed, s.name), s.serveResource)
-	s.host.add(`origin: %s`, s.addOrigin("web", s.origin))
+	s := newApplicationSite(r, "disk")
 	s.configurePath(false, "/users/*", s.accessCheckSettings("users"))
 	s.configurePath(false, "/signed/*", s.accessCheckSettings("signed"))
 	for i := range resources {

@@ -42,10 +42,7 @@ func runFullDisk(t *testing.T, program string) {
 }
 
 func newFullDiskSite(r *comboRound) *comboSite {
-	s := newComboSite(r, "full", onApplication)
-	s.normalisePath = pathNormalisers[0].read
-	s.origin = s.startServer(newDice(r.seed, s.name), s.serveResource)
-	s.host.add(`origin: %s`, s.addOrigin("web", s.origin))
+	s := newApplicationSite(r, "full")
 	s.configurePath(false, "/users/*", s.accessCheckSettings("users"))
 	s.host.add(`cache: {prefetch: press}`)
 	visitor := readsHeader("X-Visitor")

@@ -66,9 +66,14 @@ func (r *comboRound) configuration(node int, sites ...*comboSite) string {
 	return string(must(yaml.Marshal(file)))
 }
 
+func (r *comboRound) allSites() []*comboSite {
+	return slices.Concat(r.sites, r.fixedConfigSites, r.sitesWithFiles)
+}
+
 func (r *comboRound) writeConfiguration(node int) error {
 	file := r.nodes[node].args[2]
-	return errors.Join(os.WriteFile(file+".new", []byte(r.configuration(node, slices.Concat(r.sites, r.fixedConfigSites)...)), 0o600), os.Rename(file+".new", file))
+	text := r.configuration(node, r.allSites()...)
+	return errors.Join(os.WriteFile(file+".new", []byte(text), 0o600), os.Rename(file+".new", file))
 }
 
 func (r *comboRound) startNodes() {
@@ -79,7 +84,7 @@ func (r *comboRound) startNodes() {
 		r.t.Cleanup(n.killAll)
 	}
 	awaitCluster(r.t, r.nodes)
-	for _, s := range slices.Concat(r.sites, r.fixedConfigSites) {
+	for _, s := range r.allSites() {
 		noError(r.t, s.updateContent(r.nodes[0]))
 		s.publishOtherVersions()
 	}
@@ -88,9 +93,15 @@ func (r *comboRound) startNodes() {
 // awaitCluster waits until every node is serving, and its purge receipts list all nodes.
 func awaitCluster(t *testing.T, nodes []*clusterNode) {
 	t.Helper()
+	awaitClusterByPurge(t, nodes, `{"all": true}`)
+}
+
+// awaitClusterByPurge is like awaitCluster, but sends the given purge.
+func awaitClusterByPurge(t *testing.T, nodes []*clusterNode, purge string) {
+	t.Helper()
 	for _, n := range nodes {
 		eventuallyWithin(t, 4*waitTimeout, n.name+" knows all nodes", func() bool {
-			receipt, complete := n.purgeAndWait(t, `{"all": true}`, "1s")
+			receipt, complete := n.purgeAndWait(t, purge, "1s")
 			return complete && len(receipt.Nodes) == len(nodes) && n.phase(t) == "serving"
 		})
 	}

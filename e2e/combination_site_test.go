@@ -224,6 +224,15 @@ func newComboSite(round *comboRound, name string, on backend) *comboSite {
 	return s
 }
 
+// newApplicationSite returns a site with an application, and no resources or other settings.
+func newApplicationSite(r *comboRound, name string) *comboSite {
+	s := newComboSite(r, name, onApplication)
+	s.normalisePath = pathNormalisers[0].read
+	s.origin = s.startServer(newDice(r.seed, s.name), s.serveResource)
+	s.host.add(`origin: %s`, s.addOrigin("web", s.origin))
+	return s
+}
+
 func generateSite(round *comboRound, number int) *comboSite {
 	backends := []backend{onApplication, onDirectory, onApplication, onPublished, onApplication, onBucket, onApplication, onApplication}
 	s := newComboSite(round, fmt.Sprintf("site%02d", number), backends[number%len(backends)])

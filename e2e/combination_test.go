@@ -46,10 +46,12 @@ func TestCombinations(t *testing.T) {
 	}
 	runDiskHits(t, program)
 	runFullDisk(t, program)
-	runSpareHandlers(t, program)
+	runSpareHandlers(t, program, coverage)
+	runDiskShares(t, program, coverage)
+	runMemoryShares(t, program)
 	runFullUplink(t, program)
 	if !t.Failed() {
-		wantComboCoverage(t, coverage)
+		wantComboCoverage(t, coverage, comboShares...)
 	}
 }
 
@@ -89,6 +91,7 @@ type comboRound struct {
 	oracle           *comboOracle
 	sites            []*comboSite // with random features
 	fixedConfigSites []*comboSite // removed from the configuration after the probes
+	sitesWithFiles   []*comboSite // see missingFiles
 	nodes            []*clusterNode
 	logs             *logCollector
 	cacheSharing     bool
@@ -115,9 +118,18 @@ func runCombination(t *testing.T, program string, seed uint64, coverage *counter
 		if probes {
 			r.addFixedConfigSites()
 		}
+		var missing *missingFiles
+		if r.lacksFiles() {
+			missing = r.addMissingFiles()
+		}
 		defer r.report()
 		r.startNodes()
 		r.oracle.visitors = newComboVisitors(t, r.nodes)
+		restoreFiles := func() {}
+		if missing != nil {
+			missing.startWithout()
+			restoreFiles = missing.removeEverywhere()
+		}
 		if probes {
 			r.probe()
 		}
@@ -134,6 +146,7 @@ func runCombination(t *testing.T, program string, seed uint64, coverage *counter
 			}
 		}
 		noError(t, playing.Wait())
+		restoreFiles()
 		r.checkNodes()
 		r.checkCustomer()
 		r.checkOutput()
