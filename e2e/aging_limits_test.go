@@ -154,6 +154,7 @@ func (c *agingCluster) fileLimits() []fileLimit {
 		// Each process writes a record every five minutes, and up to three as it ends.
 		{`history/[\d-]+\.(totals|lists)\.zst`, 2 * (2 + int(age.Hours()/24)), min(64*miB, 4*kiB*(steps+1+int(age.Minutes()/5)))},
 		{`purge/head`, 1, 512 * kiB},
+		{`purge/receipts(\.new)?`, 2, 8*miB + kiB},
 		// Receipts are kept for a week, or until they fill half of the log's size limit. Each start
 		// begins a new segment.
 		{`purge/.*\.log`, len(c.purgeIDs) + 2, min(c.purgeBytes+kiB*len(c.purgeIDs), 136*miB)},

@@ -12,7 +12,7 @@
 //	swept         the cache's sweep has passed the order: no object on this node needs
 //	              the entry any more, and a restart need not replay it
 //	receipt       the entry stays in the log for a while, for receipt queries
-//	deleted       its segment file is removed
+//	deleted       its segment file is removed; kept.go may keep the receipt for longer
 //
 // A purge is applied before it is written. If the write fails, the node has purged too much
 // rather than too little, and the caller gets an error. A restart replays entries with their

@@ -24,6 +24,7 @@ func TestDocs(t *testing.T) {
 		fmt.Sprintf("| one purge, encoded | %d MiB |", EntryBytesMax>>20),
 		fmt.Sprintf("| the log | %d MiB |", d.logBytes>>20),
 		fmt.Sprintf("| %s or %d days, in files of %d MiB |", withCommas(d.receiptsMin), int(d.receiptTTL.Hours()/24), d.segmentBytes>>20),
+		fmt.Sprintf("| older receipts of other sites | %d MiB or %d days", d.keptBytesMax>>20, int(d.receiptTTL.Hours()/24)),
 		fmt.Sprintf("| idempotency keys | %s, %d hours;", withCommas(d.keysMax), int(d.keyTTL.Hours())),
 		fmt.Sprintf("| watchers | %d, each up to %d events behind; %d events per sweep", d.watchersMax, d.watcherBuffer, d.watcherBuffer/2),
 		fmt.Sprintf("behind on more than %d logs", defaultReplicationConfig.missedLogsLimit()),

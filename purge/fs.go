@@ -16,7 +16,8 @@ type filesystem interface {
 	open(path string) (file, error)   // opens for reading and writing; fs.ErrNotExist if the file is missing
 	create(path string) (file, error) // truncates an existing file
 	remove(path string) error
-	syncDir(dir string) error // makes the directory's entries durable
+	rename(from, to string) error // replaces an existing file atomically
+	syncDir(dir string) error     // makes the directory's entries durable
 }
 
 type file interface {
@@ -58,5 +59,7 @@ func asFile(f *os.File, err error) (file, error) {
 }
 
 func (osFS) remove(path string) error { return os.Remove(path) }
+
+func (osFS) rename(from, to string) error { return os.Rename(from, to) }
 
 func (osFS) syncDir(path string) error { return durable.SyncDir(path) }

@@ -186,6 +186,20 @@ func (m *memFS) remove(path string) error {
 	return nil
 }
 
+// rename is durable at once, which is the worst case for a file whose content was not synced.
+func (m *memFS) rename(from, to string) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if _, err := m.recordCall("rename", from); err != nil {
+		return err
+	}
+	m.files[to] = m.files[from]
+	m.durableFiles[to] = m.files[from]
+	delete(m.files, from)
+	delete(m.durableFiles, from)
+	return nil
+}
+
 func (m *memFS) syncDir(dir string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

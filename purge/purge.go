@@ -3,6 +3,7 @@ package purge
 // purge.go admits purge requests, applies them and queues them for the log.
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -167,7 +168,7 @@ func (l *Log) admit(p *pendingPurge) (earlier *keyUse, err error) {
 	now := p.entry.Time
 	if p.entry.Key != [16]byte{} && p.submittedBy == fromOperator { // never reject a purge that a peer has accepted
 		l.idempotencyKeys.expire(now, &l.tuning)
-		if u := l.idempotencyKeys.uses[p.entry.Key]; u != nil {
+		if u := cmp.Or(l.idempotencyKeys.uses[p.entry.Key], l.kept.keyUse(p.entry.Key, now.Add(-l.tuning.keyTTL))); u != nil {
 			if u.fingerprint != p.entry.Fingerprint {
 				l.stats.KeysReused.Add(1)
 				return nil, ErrKeyReused

@@ -159,37 +159,52 @@ func (l *Log) find(id ID) (int, bool) {
 	return int(localNumber - l.firstLocalNumber), ok && localNumber >= l.firstLocalNumber
 }
 
-// Receipt returns the local receipt of a purge that is still in the log.
+// Receipt returns the local receipt of a purge, unless the receipt has expired.
 func (l *Log) Receipt(id ID) (Receipt, bool) {
 	l.mu.Lock()
-	i, ok := l.find(id)
-	var r record
-	if ok {
-		r = l.index[i]
+	var logged []record
+	if i, ok := l.find(id); ok {
+		logged = []record{l.index[i]}
 	}
 	l.mu.Unlock()
-	if !ok {
-		return Receipt{}, false
+	if all := l.readReceipts(logged); len(all) > 0 {
+		return all[0], true
 	}
-	all := l.readReceipts([]record{r})
-	return slices.Grow(all, 1)[:1][0], len(all) == 1
+	return l.keptReceipt(id)
 }
 
 // List returns up to limit receipts, newest first, of the purges logged earlier than before. The zero
-// ID starts at the newest purge. An ID that is not in the log yields no receipts.
+// ID starts at the newest purge. An ID without a receipt yields no receipts.
 func (l *Log) List(before ID, limit int) []Receipt {
+	logged, kept := l.selectBefore(before, limit)
+	all := l.readReceipts(logged)
+	for _, k := range kept {
+		all = append(all, l.receiptOfKept(k))
+	}
+	return all
+}
+
+// selectBefore returns the purges for List, newest first.
+func (l *Log) selectBefore(before ID, limit int) (logged []record, kept []*keptReceipt) {
 	l.mu.Lock()
-	end := len(l.index)
-	if before != (ID{}) {
-		var ok bool
-		if end, ok = l.find(before); !ok {
-			end = 0
+	defer l.mu.Unlock()
+	end, keptEnd := len(l.index), len(l.kept.all)
+	if i, isLogged := l.find(before); isLogged {
+		end = i
+	} else if before != (ID{}) {
+		end, keptEnd = 0, l.kept.byID[before]
+	}
+	logged = slices.Clone(l.index[max(0, end-limit):end])
+	slices.Reverse(logged)
+	for _, k := range slices.Backward(l.kept.all[:keptEnd]) {
+		if len(logged)+len(kept) >= limit {
+			break
+		}
+		if _, isLogged := l.find(k.id); !isLogged {
+			kept = append(kept, k)
 		}
 	}
-	wanted := slices.Clone(l.index[max(0, end-limit):end])
-	l.mu.Unlock()
-	slices.Reverse(wanted)
-	return l.readReceipts(wanted)
+	return logged, kept
 }
 
 // readReceipts reads the entries of records and returns their receipts. It omits entries that were

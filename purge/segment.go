@@ -33,6 +33,7 @@ const (
 	// this node applied it (u64, Unix ms). Old frames omit the times.
 	frameEntries = 1
 	frameSwept   = 2 // the sweep's progress; see appendSweepRecord
+	frameKept    = 3 // in no segment; see encodeKept
 )
 
 // segmentHeader starts a segment. firstLocalNumber is the local number of its first entry. Entries from

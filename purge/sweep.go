@@ -108,6 +108,7 @@ func (l *Log) trim() error {
 		if s == nil {
 			return nil
 		}
+		kept := l.keepReceipts(s, entries)
 		next := l.nextHead() // its checkpoints cover the entries being removed
 		next.firstSegment = s.sequence + 1
 		if err := l.head.write(next); err != nil {
@@ -115,6 +116,7 @@ func (l *Log) trim() error {
 		}
 		l.mu.Lock()
 		l.segments = l.segments[1:]
+		l.kept = kept
 		for i, r := range l.index[:entries] {
 			l.unindex(&r, l.firstLocalNumber+uint64(i))
 		}
