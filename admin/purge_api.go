@@ -187,7 +187,25 @@ func (s *Server) readPurge(w http.ResponseWriter, r *http.Request) (*purgeBody, 
 		return nil, false
 	}
 	p.Actor, p.Key = c.name, key
-	return p, s.authorizePurge(w, r, c, p) && s.chargeRateLimit(w, c, len(p.Targets)/targetsPerCostUnit)
+	ok = s.authorizePurge(w, r, c, p) && s.knowsKeys(w, r, p)
+	return p, ok && s.chargeRateLimit(w, c, len(p.Targets)/targetsPerCostUnit)
+}
+
+// knowsKeys reports whether the node can tell which stored responses p's URLs name. If not, it responds with 503.
+func (s *Server) knowsKeys(w http.ResponseWriter, r *http.Request, p *purgeBody) bool {
+	if p.Kind != purge.URL {
+		return true
+	}
+	for i := range p.Targets {
+		target := &p.Targets[i]
+		if s.sources.MayBeSignedLink(target.Host, target.Name) {
+			detail := "this node lacks a file of " + target.Host + ", and cannot tell which response a signed link names; " +
+				"nothing was purged: send the purge to another node, or name the URL without its signature"
+			s.refusePurge(w, r, "purge url "+s.sources.MaskSignatures(target.String()), http.StatusServiceUnavailable, detail, nil)
+			return false
+		}
+	}
+	return true
 }
 
 func (s *Server) refuseBody(w http.ResponseWriter, r *http.Request, err error) {

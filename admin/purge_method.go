@@ -60,6 +60,8 @@ type MethodPurge struct {
 	OtherHosts []string
 	// Problem is the reason to refuse the request, if any. It is revealed only to authorized clients.
 	Problem error
+	// MayOmitHost is set if the client may be allowed to purge a further host, whose settings the node lacks.
+	MayOmitHost bool
 	// TrustedClientAddr is the client's address if it may purge without a token, and otherwise "".
 	TrustedClientAddr string
 }
@@ -94,7 +96,8 @@ func (s *Server) purgeSelection(w http.ResponseWriter, r *http.Request, p *Metho
 		return
 	}
 	key, ok := idempotencyKey(w, r)
-	if !ok || slices.ContainsFunc(all, func(body *purgeBody) bool { return !s.authorizePurge(w, r, c, body) }) {
+	isRefused := func(body *purgeBody) bool { return !s.authorizePurge(w, r, c, body) || !s.knowsKeys(w, r, body) }
+	if !ok || slices.ContainsFunc(all, isRefused) {
 		return
 	}
 	var first purge.Receipt
@@ -112,6 +115,12 @@ func (s *Server) purgeSelection(w http.ResponseWriter, r *http.Request, p *Metho
 		if i == 0 {
 			first = receipt
 		}
+	}
+	if p.MayOmitHost {
+		const detail = "this node lacks a file of a host that may accept purges from this address, so it has purged " +
+			"only the other hosts: send the purge to another node, or with the site's name as Host"
+		s.refusePurge(w, r, r.Method+" to the node's address", http.StatusServiceUnavailable, detail, nil)
+		return
 	}
 	writeJSON(w, http.StatusOK, first)
 }

@@ -1,8 +1,12 @@
 package node
 
 import (
+	"encoding/json"
 	"errors"
+	"net/http"
 	"os"
+	"path/filepath"
+	"strings"
 	"testing"
 
 	"edgecdn/cache/purged"
@@ -56,24 +60,78 @@ hosts:
 	}
 }
 
-// The sender of a purge to the node's address gets a success, so the purge must cover all its hosts.
-func TestPurgeToTheAddressCoversAClosedHost(t *testing.T) {
+// A purge to the node's address succeeds only if the node knows that the purge covers all of the sender's hosts.
+func TestPurgeToTheAddressAndAClosedHost(t *testing.T) {
+	const isPurged, isKept = "stored", "hit"
+	for _, tt := range []struct{ name, settings, request, want, closedHostAfterwards string }{
+		{"listed", `purge_from: [127.0.0.1, "${PURGER}"], cache: {key: {host: false}}`, "/a", "200", isPurged},
+		{"not listed", `purge_from: [192.0.2.1]`, "/a", "200", isKept},
+		{"no list", `cache: {}`, "/a", "200", isKept},
+		{"unknown entry", `purge_from: [192.0.2.1, "${PURGER}"]`, "/a", "503", isKept},
+		{"route", `purge_from: [127.0.0.1], routes: [{path: /b, purge_from: [192.0.2.1]}]`, "/a", "503", isKept},
+		{"unknown route", `purge_from: [127.0.0.1], routes: [{path: /b, purge_from: ["${PURGER}"]}]`, "/a", "503", isKept},
+		{"tags", `purge_from: [127.0.0.1], cache: {groups: [X-Tags]}`, "/other | X-Tags: news", "200", isPurged},
+		{"tags of a route", `purge_from: [127.0.0.1], routes: [{path: /b, cache: {groups: [X-Tags]}}]`, "/a", "503", isKept},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			dir, write := setVariableFiles(t)
+			write()
+			s := startRuleSite(t, `
+origins: {web: {url: WEB}, own: {url: "${OWN}"}}
+hosts:
+  - {names: [open.test], origin: web, purge_from: [127.0.0.1], cache: {groups: [xkey]}}
+  - {names: [own.test], origin: own, `+tt.settings+`}`)
+			expect := func(host, result string) {
+				t.Helper()
+				s.expect(host, "GET /a | X-Say: X-Tags: news; xkey: news > 200 | Cache-Status: *"+result+"*")
+			}
+			expect("open.test", "stored")
+			expect("own.test", "stored")
+
+			removeFiles(t, dir)
+			s.mustReload()
+			s.expect("127.0.0.1", "PURGE "+tt.request+" > "+tt.want)
+			expect("open.test", isPurged)
+
+			write()
+			s.mustReload()
+			expect("own.test", tt.closedHostAfterwards)
+		})
+	}
+}
+
+// A signed link stands for the response that its holder gets. A node that cannot find that response says so.
+func TestPurgeOfASignedLinkIsNeverMissed(t *testing.T) {
 	dir, write := setVariableFiles(t)
 	write()
 	s := startRuleSite(t, `
-origins: {web: {url: WEB}, own: {url: "${OWN}"}}
+admin: {listen: "127.0.0.1:0"}
+origins: {web: {url: WEB}}
 hosts:
-  - {names: [open.test], origin: web, purge_from: [127.0.0.1]}
-  - {names: [own.test, "*.own.test"], origin: own, purge_from: [127.0.0.1, "${PURGER}"], cache: {key: {host: false}}}
-  - {names: [narrow.test], origin: own, purge_from: [127.0.0.1], routes: [{path: /a, purge_from: [192.0.2.1]}]}`)
-	const get = "GET /a > 200 | Cache-Status: *"
-	s.expect("own.test", get+"stored*")
-	s.expect("narrow.test", get+"stored*")
+  - {names: [open.test], origin: web}
+  - names: [links.test]
+    origin: web
+    purge_from: [127.0.0.1]
+    routes: [{path: /files/*, access: {signed: {secrets: ["${LINKS}"]}}}]`)
+	t.Cleanup(http.DefaultClient.CloseIdleConnections)
+	api := newAdminClient(t, s.node, filepath.Join(s.dir, "data"))
+	purgeURL := func(url string, status int) {
+		t.Helper()
+		var result json.RawMessage
+		api.call("POST", "/v1/purges", `{"urls": ["http://`+url+`"]}`, "", status, &result)
+	}
+	const link = "/files/a?size=1&expires=4000000000&sig=secret-signature"
+	s.expect("127.0.0.1", "PURGE "+link+" > 400", "PURGE /files/a?size=1 > 200", "PURGE /open?sig=1 > 200")
+	purgeURL("links.test"+link, 202)
+
 	removeFiles(t, dir)
 	s.mustReload()
-	s.expect("127.0.0.1", "PURGE /a > 200")
-	write()
-	s.mustReload()
-	s.expect("own.test", get+"stored*")
-	s.expect("narrow.test", get+"hit*")
+	s.expect("127.0.0.1", "PURGE "+link+" > 503", "PURGE /files/a?size=1 > 200")
+	purgeURL("links.test"+link, 503)
+	purgeURL("links.test/files/a?size=1", 202)
+	purgeURL("open.test/a?sig=1", 202)
+	audit, err := os.ReadFile(filepath.Join(s.dir, "data", "audit.log"))
+	if err != nil || strings.Contains(string(audit), "secret-signature") || !strings.Contains(string(audit), "sig=***") {
+		t.Errorf("the audit log does not mask the signature: %v\n%s", err, audit)
+	}
 }

@@ -59,6 +59,10 @@ func (r *routes) withoutToken(url string) string { return r.current().WithoutTok
 
 func (r *routes) maskSignatures(url string) string { return r.current().MaskSignatures(url) }
 
+func (r *routes) mayBeSignedLink(host, target string) bool {
+	return r.current().MayBeSignedLink(host, target)
+}
+
 func (r *routes) secrets(host string) route.Secrets { return r.current().Secrets(host) }
 
 func (r *routes) namesOf(name string) []string { return r.current().NamesOf(name) }

@@ -4,24 +4,38 @@ package route
 
 import (
 	"maps"
+	"net/netip"
 	"slices"
+	"strings"
 
 	"edgecdn/request/access/signedurl"
 )
 
+// Remains is what a closed host still knows of its settings, besides the fields of Host.
+type Remains struct {
+	// secrets are the credentials that clients still send, which must not reach the logs.
+	secrets Secrets
+	// possiblePurgers are the senders that purge_from may allow. Host.PurgeFrom has those that it certainly allows.
+	possiblePurgers Addresses
+}
+
 // Closed returns a host that responds to every request for h with 503. If keepsSite is set, the node goes on keeping
 // the host's published files up to date.
 func (h *Host) Closed(keepsSite bool) Host {
-	closed := Host{Names: h.Names, Rules: []Rule{{Respond: lacksFileResponse}}, FormerSecrets: new(Secrets)}
+	closed := Host{Names: h.Names, Rules: []Rule{{Respond: lacksFileResponse}}, Remains: new(Remains)}
 	if keepsSite {
 		closed.Origin = Published
 		closed.Previews = h.Previews
 	}
-	closed.PurgeFrom = h.purgersOfAllPaths()
+	closed.Remains.possiblePurgers = h.possiblePurgers()
+	if h.hasOneKnownListOfTagHeaders() {
+		closed.PurgeFrom = h.purgersOfAllPaths()
+		closed.Cache.Groups = h.Cache.Groups
+	}
 	for p := range h.Policies {
 		if p.Access.Signed != nil {
 			verifier, _ := signedurl.Load(p.Access.Signed) // only the names of its parameters are used
-			closed.FormerSecrets.add(Credentials{Signature: verifier}, "")
+			closed.Remains.secrets.add(Credentials{Signature: verifier}, "")
 		}
 	}
 	return closed
@@ -42,8 +56,47 @@ func (h *Host) purgersOfAllPaths() (purgers []string) {
 	return purgers
 }
 
+// possiblePurgers returns the host's purge_from. An entry whose variable is missing could be any address.
+func (h *Host) possiblePurgers() Addresses {
+	if slices.ContainsFunc(h.PurgeFrom, func(entry string) bool { return NetworkProblem(entry) != "" }) {
+		return NewAddresses([]string{"0.0.0.0/0", "::/0"})
+	}
+	return NewAddresses(h.PurgeFrom)
+}
+
+// hasOneKnownListOfTagHeaders reports whether cache.groups is known and is the same for all paths. Those headers
+// decide what a purge request selects.
+func (h *Host) hasOneKnownListOfTagHeaders() bool {
+	for p := range h.Policies {
+		if p != &h.Policy && p.Cache.Groups != nil {
+			return false
+		}
+	}
+	return !slices.Contains(h.Cache.Groups, "")
+}
+
 // IsClosed reports whether h is a result of Closed.
-func (h *Host) IsClosed() bool { return h.FormerSecrets != nil }
+func (h *Host) IsClosed() bool { return h.Remains != nil }
+
+// MayOmitClosedHost reports whether PurgeNames omits a closed host whose purge_from may list the client.
+func (t *Table) MayOmitClosedHost(name string, client netip.Addr) bool {
+	return t.host(name) == nil && slices.ContainsFunc(t.addressPurges.closed, func(h *host) bool {
+		return h.config.Remains.possiblePurgers.Contains(client) && !h.purgeFrom.Contains(client)
+	})
+}
+
+// MayBeSignedLink reports whether a target of a closed host has a parameter with the name of a signature. Only the
+// host's routes can tell whether the parameter is part of the cache key. The Table may be nil.
+func (t *Table) MayBeSignedLink(name, target string) bool {
+	if t == nil {
+		return false
+	}
+	h := t.host(strings.ToLower(name))
+	if h == nil || !h.config.IsClosed() {
+		return false
+	}
+	return string(signedurl.AppendMasked(nil, target, h.config.Remains.secrets.Parameters)) != target
+}
 
 // KeepForClosed gives each closed host the rules that it had before, so that it keeps its stored responses. rules must
 // describe hosts. Call it before UpdateSince.
