@@ -36,7 +36,7 @@ func (x *exchange) sendSharedCompressed(f *fill, reader *follower, a policy.Sele
 		!mayStream(x.r, &x.conds, f.key) || !f.body.awaitEnd(wait-time.Since(f.headerAt)) {
 		return false
 	}
-	coding := x.conds.StreamedCoding()
+	coding := x.conds.StreamedCoding(f.body.length)
 	result := &shared[coding]
 	result.once.Do(func() {
 		if result.body = f.compressWhole(coding); result.body != nil {

@@ -111,6 +111,36 @@ func testStreamedFill(t *testing.T, text []byte, coding int, length int64, abort
 	}
 }
 
+// A browser's first request gets the cheapest coding, unless the smallest coding saves it a noticeable wait.
+func TestLargeTextIsStreamedInTheSmallestCoding(t *testing.T) {
+	const large = 256<<10 + 1
+	for _, tt := range []struct {
+		size         int
+		length       int64
+		accept, want string
+	}{
+		{large - 1, large - 1, "gzip, br, zstd", "gzip"},
+		{large, large, "gzip, br, zstd", "br"},
+		{large, -1, "gzip, br, zstd", "gzip"},
+		{large, large, "gzip, br;q=0.9", "gzip"},
+		{large, large, "gzip", "gzip"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			b := newFixture(t, route.Host{}, false)
+			text := compressibleText(tt.size, "x")
+			origin := b.pipeTextFromOrigin(tt.length)
+			var clients sync.WaitGroup
+			w := b.startGet(&clients, new(recorder), "/a", acceptEncoding(tt.accept))
+			_, _ = origin.Write(text)
+			origin.Close()
+			clients.Wait()
+			if got := w.sentHeader.Get("Content-Encoding"); got != tt.want || decodedBody(w) != string(text) {
+				t.Errorf("%+v: got %q, or a wrong body", tt, got)
+			}
+		})
+	}
+}
+
 // The origin pauses within a personal page. It may do so just after a read that fills the buffer.
 func TestPassedPageIsFlushedWhenTheOriginPauses(t *testing.T) {
 	for coding, name := range route.Codings {
