@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"edgecdn/internal/reason"
 	"edgecdn/request/message"
 	"edgecdn/request/route"
 )
@@ -89,6 +90,45 @@ func TestRushWithCookiesSharesOneGuestFetch(t *testing.T) {
 			t.Error("want two requests:", err)
 		}
 	})
+}
+
+// Guests wait for a member's fetch, and guest fetches are paused before that fetch ends.
+func TestGuestsShareOneFetchAfterAMembersResponse(t *testing.T) {
+	for name, isStale := range map[string]bool{"a miss": false, "a revalidation": true} {
+		t.Run(name, func(t *testing.T) {
+			withFixture(t, func(t *testing.T, b *fixture) {
+				unchanged := scriptedResponse([]byte("304\nCache-Control: max-age=10\nEtag: \"1\"\nX-Delay: 1s\n\n"))
+				page := func(r *http.Request) (*http.Response, error) {
+					if r.Header.Get("If-None-Match") != "" {
+						return unchanged(r)
+					}
+					return pageWith("page", `Etag: "1"`, "X-Delay: 1s")(r)
+				}
+				guests := b.splitByCookie(page, page)
+				if isStale {
+					b.getFile()
+					time.Sleep(11 * time.Second)
+					guests.Store(0)
+				}
+				var rush sync.WaitGroup
+				rush.Go(func() { b.do(t.Context(), b.request("GET", "/file", analyticsCookie)) })
+				synctest.Wait()
+				for range 10 {
+					rush.Go(func() {
+						if w := b.do(t.Context(), b.request("GET", "/file")); w.body.String() != "page" {
+							t.Errorf("a guest got %d %q", w.status, &w.body)
+						}
+					})
+				}
+				synctest.Wait()
+				b.cache.guests.pause(b.request("GET", "/file"), guestInterval, reason.None)
+				rush.Wait()
+				if guests.Load() != 1 {
+					t.Errorf("10 guests have caused %d requests, want 1", guests.Load())
+				}
+			})
+		})
+	}
 }
 
 func TestUnstorableGuestFetchPausesAndIsNamed(t *testing.T) {
