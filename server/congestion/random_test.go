@@ -116,6 +116,12 @@ func TestRandomPaths(t *testing.T) {
 	checkScenario(t, 534519206369) // a small first response overflows the queue, which ends startup
 }
 
+// The path has 4.7 Mbit/s and a queue of four packets, and the only response has 10 kB.
+func TestSmallResponseThroughATinyQueue(t *testing.T) {
+	t.Skip("SKIPPED: known fault: on this path, BBR takes 1.42 times as long as Reno")
+	checkScenario(t, 1872743070)
+}
+
 // TestSoakRandomPaths tries more paths, and logs how BBR compares with Reno on them.
 func TestSoakRandomPaths(t *testing.T) {
 	testlevel.RequireRelease(t)
