@@ -131,6 +131,47 @@ func TestFloodExpiresOnlyItsOwnReceipts(t *testing.T) {
 	}
 }
 
+func TestListContinuesAfterAnExpiredReceipt(t *testing.T) {
+	n := startFloodedNode(t, nil)
+	older := n.purgeAndSweep(keyedRequest("blog", "blog.test", "", 1))
+	endOfPage := n.purgeAndSweep(keyedRequest("shop", "shop.test", "", 1))
+	n.purgeAndSweep(keyedRequest("blog", "blog.test", "", 1))
+	n.flood(60)
+	if _, ok := n.Receipt(endOfPage.ID); ok {
+		t.Fatal("the flood's oldest receipt has not expired")
+	}
+	if page := n.List(endOfPage.ID, 10); len(page) != 1 || page[0].ID != older.ID {
+		t.Errorf("the next page is %+v, want the blog's older receipt", page)
+	}
+}
+
+// hookedFS calls beforeOpen once.
+type hookedFS struct {
+	filesystem
+	beforeOpen func()
+}
+
+func (h *hookedFS) open(path string) (file, error) {
+	if hook := h.beforeOpen; hook != nil {
+		h.beforeOpen = nil
+		hook()
+	}
+	return h.filesystem.open(path)
+}
+
+func TestListOmitsNoReceiptThatIsKeptMeanwhile(t *testing.T) {
+	fsys := &hookedFS{}
+	n := startFloodedNode(t, func(tune *tuning) {
+		fsys.filesystem = tune.fs
+		tune.fs = fsys
+	})
+	blog := n.purgeAndSweep(keyedRequest("blog", "blog.test", "", 1))
+	fsys.beforeOpen = func() { n.flood(60) }
+	if page := n.List(ID{}, 100); len(page) == 0 || page[len(page)-1].ID != blog.ID {
+		t.Errorf("the list has %d receipts, and does not end with that of the blog", len(page))
+	}
+}
+
 func TestKeptReceiptsAreLimitedAndShared(t *testing.T) {
 	n := startFloodedNode(t, func(tune *tuning) { tune.keptBytesMax = 2000 })
 	quiet := n.purgeAndSweep(keyedRequest("blog", "blog.test", "", 1))

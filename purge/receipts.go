@@ -174,14 +174,26 @@ func (l *Log) Receipt(id ID) (Receipt, bool) {
 }
 
 // List returns up to limit receipts, newest first, of the purges logged earlier than before. The zero
-// ID starts at the newest purge. An ID without a receipt yields no receipts.
+// ID starts at the newest purge. An ID whose receipt has expired yields the kept receipts that are older.
 func (l *Log) List(before ID, limit int) []Receipt {
 	logged, kept := l.selectBefore(before, limit)
 	all := l.readReceipts(logged)
+	if len(all) < len(logged) && l.isTrimmed(&logged[len(logged)-1]) { // some may have been kept meanwhile
+		if len(all) > 0 {
+			before = all[len(all)-1].ID
+		}
+		return append(all, l.List(before, limit-len(all))...)
+	}
 	for _, k := range kept {
 		all = append(all, l.receiptOfKept(k))
 	}
 	return all
+}
+
+func (l *Log) isTrimmed(r *record) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.index) == 0 || r.order < l.index[0].order
 }
 
 // selectBefore returns the purges for List, newest first.
@@ -192,7 +204,7 @@ func (l *Log) selectBefore(before ID, limit int) (logged []record, kept []*keptR
 	if i, isLogged := l.find(before); isLogged {
 		end = i
 	} else if before != (ID{}) {
-		end, keptEnd = 0, l.kept.byID[before]
+		end, keptEnd = 0, l.kept.countBefore(before)
 	}
 	logged = slices.Clone(l.index[max(0, end-limit):end])
 	slices.Reverse(logged)
