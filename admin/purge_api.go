@@ -200,8 +200,8 @@ func (s *Server) knowsKeys(w http.ResponseWriter, r *http.Request, p *purgeBody)
 		target := &p.Targets[i]
 		if s.sources.MayBeSignedLink(target.Host, target.Name) {
 			detail := "this node lacks a file of " + target.Host + ", and cannot tell which response a signed link names; " +
-				"nothing was purged: send the purge to another node, or name the URL without its signature"
-			s.refusePurge(w, r, "purge url "+s.sources.MaskSignatures(target.String()), http.StatusServiceUnavailable, detail, nil)
+				"nothing was purged: send the purge to another node, or name the URL without its signature and expiry"
+			s.refusePurge(w, r, "purge url "+target.String(), http.StatusServiceUnavailable, detail, nil)
 			return false
 		}
 	}
@@ -222,14 +222,14 @@ func (s *Server) refuseBody(w http.ResponseWriter, r *http.Request, err error) {
 	}
 }
 
-// refusePurge counts and audits a refused purge, and writes the error response.
+// refusePurge counts and audits a refused purge, and writes the error response. action may quote a signed link.
 func (s *Server) refusePurge(w http.ResponseWriter, r *http.Request, action string, status int, detail string, fields FieldErrors) {
 	s.stats.PurgesRefused.Add(1)
 	result := detail
 	if len(fields) > 0 {
 		result += ": " + fields.Error()
 	}
-	s.audit.record(credentialOf(r), r, action, status, result)
+	s.audit.record(credentialOf(r), r, s.sources.MaskSignatures(action), status, result)
 	writeFieldProblem(w, status, detail, fields...)
 }
 

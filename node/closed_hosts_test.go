@@ -112,7 +112,9 @@ hosts:
   - names: [links.test]
     origin: web
     purge_from: [127.0.0.1]
-    routes: [{path: /files/*, access: {signed: {secrets: ["${LINKS}"]}}}]`)
+    routes:
+      - {path: /files/*, access: {signed: {secrets: ["${LINKS}"]}}}
+      - {path: /films/*, access: {signed: {secrets: ["${LINKS}"], signature: path}}}`)
 	t.Cleanup(http.DefaultClient.CloseIdleConnections)
 	api := newAdminClient(t, s.node, filepath.Join(s.dir, "data"))
 	purgeURL := func(url string, status int) {
@@ -122,13 +124,18 @@ hosts:
 	}
 	const link = "/files/a?size=1&expires=4000000000&sig=secret-signature"
 	s.expect("127.0.0.1", "PURGE "+link+" > 400", "PURGE /files/a?size=1 > 200", "PURGE /open?sig=1 > 200")
+	s.expect("127.0.0.1", "PURGE /t/4000000000/1/secret-signature/films/a > 400")
 	purgeURL("links.test"+link, 202)
 
 	removeFiles(t, dir)
 	s.mustReload()
 	s.expect("127.0.0.1", "PURGE "+link+" > 503", "PURGE /files/a?size=1 > 200")
 	purgeURL("links.test"+link, 503)
+	purgeURL("links.test/files/a?size=1&expires=4000000000", 503)
+	purgeURL("links.test/files/a?size=1&sig=", 503)
 	purgeURL("links.test/files/a?size=1", 202)
+	purgeURL("links.test/files/a", 202)
+	purgeURL("links.test/t/4000000000/1/secret-signature/films/a", 202)
 	purgeURL("open.test/a?sig=1", 202)
 	audit, err := os.ReadFile(filepath.Join(s.dir, "data", "audit.log"))
 	if err != nil || strings.Contains(string(audit), "secret-signature") || !strings.Contains(string(audit), "sig=***") {

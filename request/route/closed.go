@@ -15,6 +15,8 @@ import (
 type Remains struct {
 	// secrets are the credentials that clients still send, which must not reach the logs.
 	secrets Secrets
+	// verifiers serve only to recognize the parameters of signed links.
+	verifiers []*signedurl.Verifier
 	// possiblePurgers are the senders that purge_from may allow. Host.PurgeFrom has those that it certainly allows.
 	possiblePurgers Addresses
 }
@@ -36,6 +38,7 @@ func (h *Host) Closed(keepsSite bool) Host {
 		if p.Access.Signed != nil {
 			verifier, _ := signedurl.Load(p.Access.Signed) // only the names of its parameters are used
 			closed.Remains.secrets.add(Credentials{Signature: verifier}, "")
+			closed.Remains.verifiers = append(closed.Remains.verifiers, verifier)
 		}
 	}
 	return closed
@@ -85,8 +88,8 @@ func (t *Table) MayOmitClosedHost(name string, client netip.Addr) bool {
 	})
 }
 
-// MayBeSignedLink reports whether a target of a closed host has a parameter with the name of a signature. Only the
-// host's routes can tell whether the parameter is part of the cache key. The Table may be nil.
+// MayBeSignedLink reports whether a target of a closed host has a parameter of a signed link, such as the signature or
+// the expiry. Only the host's routes can tell whether the parameter is part of the cache key. The Table may be nil.
 func (t *Table) MayBeSignedLink(name, target string) bool {
 	if t == nil {
 		return false
@@ -95,7 +98,12 @@ func (t *Table) MayBeSignedLink(name, target string) bool {
 	if h == nil || !h.config.IsClosed() {
 		return false
 	}
-	return string(signedurl.AppendMasked(nil, target, h.config.Remains.secrets.Parameters)) != target
+	remains := h.config.Remains
+	removesParameter := func(v *signedurl.Verifier) bool { return v.Unsigned(target) != target }
+	if strings.Contains(target, "?") && slices.ContainsFunc(remains.verifiers, removesParameter) {
+		return true
+	}
+	return string(signedurl.AppendMasked(nil, target, remains.secrets.Parameters)) != target
 }
 
 // KeepForClosed gives each closed host the rules that it had before, so that it keeps its stored responses. rules must
