@@ -36,18 +36,25 @@ func hostPath(i int) string { return "hosts[" + strconv.Itoa(i) + "]" }
 func zonePath(i int) string { return "dns.zones[" + strconv.Itoa(i) + "]" }
 
 // noteVariableFiles reports whether only one site depends on the value at path. If so, it records the value's files.
-// A site's name is not such a value: without it, the site's requests would go to a wildcard, or a parent zone.
 func (d *decoder) noteVariableFiles(files []variableFile, line int, path string) bool {
 	if len(files) == 0 || d.site == "" || d.usesStandIns {
 		return false
 	}
-	if keys := strings.Join(d.keys, "."); keys == "hosts.names" || keys == "dns.zones.name" {
+	if isNeededByWholeNode(strings.Join(d.keys, ".")) {
 		return false
 	}
 	for _, file := range files {
 		d.variableUses = append(d.variableUses, variableUse{d.site, path, line, file.path, file.err})
 	}
 	return true
+}
+
+// isNeededByWholeNode reports whether a site's key affects the other sites. Without a site's name, its requests would go
+// to a wildcard, or a parent zone. Without the form of its signed links, no log could mask those links.
+func isNeededByWholeNode(keys string) bool {
+	_, signedKey, _ := strings.Cut(keys, ".access.signed.")
+	namesPartOfLink := signedKey == "signature" || signedKey == "expires" || signedKey == "prefix"
+	return keys == "hosts.names" || keys == "dns.zones.name" || namesPartOfLink
 }
 
 // VariableFaults yields the unreadable files of variables, for lack of which some sites are closed.
