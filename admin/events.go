@@ -128,7 +128,7 @@ func (o *eventStream) replay(ctx context.Context, purges Purges, last string) bo
 	}
 	var missed []purge.Receipt
 	for before := (purge.ID{}); len(missed) < replayEventsMax; {
-		page := purges.List(ctx, before, replayPageSize)
+		page := purges.List(ctx, visibleActor(o.cred), before, replayPageSize)
 		i := slices.IndexFunc(page, func(r purge.Receipt) bool { return r.ID.String() <= last })
 		if i >= 0 {
 			page = page[:i]

@@ -341,6 +341,14 @@ func canSeeReceipt(c *credential, receipt *purge.Receipt) bool {
 	return c.hasAnyScope([]Scope{ScopeRead}) || receipt.Actor == c.name
 }
 
+// visibleActor returns the only actor whose receipts c can see, or "" if c can see all.
+func visibleActor(c *credential) string {
+	if c.hasAnyScope([]Scope{ScopeRead}) {
+		return ""
+	}
+	return c.name
+}
+
 func (s *Server) getPurge(w http.ResponseWriter, r *http.Request) {
 	purges := s.purgesOrError(w)
 	if purges == nil {
@@ -397,7 +405,7 @@ func (s *Server) listPurges(w http.ResponseWriter, r *http.Request) {
 	resp := purgePage{Purges: []purge.Receipt{}}
 	var list []purge.Receipt
 	if before, ok := purge.ParseID(q.Get("before")); ok || !q.Has("before") {
-		list = purges.List(r.Context(), before, limit+1)
+		list = purges.List(r.Context(), visibleActor(c), before, limit+1)
 	}
 	if len(list) > limit {
 		list = list[:limit]

@@ -386,6 +386,9 @@ func TestPurgesAreListed(t *testing.T) {
 	if ids, _ := walk(ci, "/v1/purges"); fmt.Sprint(ids) != fmt.Sprint([]purge.ID{purgeID(21), purgeID(16), purgeID(11), purgeID(6), purgeID(1)}) {
 		t.Errorf("what ci purged: %v", ids)
 	}
+	if ids, pages := walk(ci, "/v1/purges?limit=2"); len(ids) != 5 || pages != 3 {
+		t.Errorf("ci needs %d pages for %d purges, want 3 for 5", pages, len(ids))
+	}
 	// Long target lists are truncated in a page of receipts.
 	s.do(postPurge(token, `{"hosts":["`+strings.Join(strings.Split("abcdefghijkl", ""), `","`)+`"]}`))
 	var p purgePage

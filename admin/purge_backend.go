@@ -20,8 +20,8 @@ type Purges interface {
 	// Receipt returns the receipt of a purge, if the node still has it.
 	Receipt(ctx context.Context, id purge.ID) (purge.Receipt, bool)
 	// List returns up to limit receipts older than before, newest first. If before is zero, it starts
-	// with the newest.
-	List(ctx context.Context, before purge.ID, limit int) []purge.Receipt
+	// with the newest. Unless actor is "", it skips the purges of other actors.
+	List(ctx context.Context, actor string, before purge.ID, limit int) []purge.Receipt
 	// Watch sends a receipt when a purge is created and whenever its State changes. It closes the
 	// channel when ctx ends or the receiver falls behind.
 	Watch(ctx context.Context) <-chan purge.Receipt

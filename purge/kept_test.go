@@ -172,6 +172,27 @@ func TestListOmitsNoReceiptThatIsKeptMeanwhile(t *testing.T) {
 	}
 }
 
+func TestListOfOneSenderSkipsAFlood(t *testing.T) {
+	n := startFloodedNode(t, nil)
+	var want []ID
+	for _, flood := range []int{10, 40, 10, 3} { // two receipts are kept, and two are still in the log
+		want = slices.Insert(want, 0, n.purgeAndSweep(keyedRequest("blog", "blog.test", "", 1)).ID)
+		n.purgeAndSweep(keyedRequest("news", "news.test", "", 1))
+		n.flood(flood)
+	}
+	first := n.listOf("blog", ID{}, 3)
+	if len(first) != 3 {
+		t.Fatalf("the first page has %d receipts, want 3", len(first))
+	}
+	var got []ID
+	for _, r := range append(first, n.listOf("blog", first[2].ID, 3)...) {
+		got = append(got, r.ID)
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
 func TestKeptReceiptsAreLimitedAndShared(t *testing.T) {
 	n := startFloodedNode(t, func(tune *tuning) { tune.keptBytesMax = 2000 })
 	quiet := n.purgeAndSweep(keyedRequest("blog", "blog.test", "", 1))

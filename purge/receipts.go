@@ -175,14 +175,17 @@ func (l *Log) Receipt(id ID) (Receipt, bool) {
 
 // List returns up to limit receipts, newest first, of the purges logged earlier than before. The zero
 // ID starts at the newest purge. An ID whose receipt has expired yields the kept receipts that are older.
-func (l *Log) List(before ID, limit int) []Receipt {
-	logged, kept := l.selectBefore(before, limit)
+func (l *Log) List(before ID, limit int) []Receipt { return l.listOf("", before, limit) }
+
+// listOf is List for the purges of one actor, or of all if actor is "".
+func (l *Log) listOf(actor string, before ID, limit int) []Receipt {
+	logged, kept := l.selectBefore(actor, before, limit)
 	all := l.readReceipts(logged)
 	if len(all) < len(logged) && l.isTrimmed(&logged[len(logged)-1]) { // some may have been kept meanwhile
 		if len(all) > 0 {
 			before = all[len(all)-1].ID
 		}
-		return append(all, l.List(before, limit-len(all))...)
+		return append(all, l.listOf(actor, before, limit-len(all))...)
 	}
 	for _, k := range kept {
 		all = append(all, l.receiptOfKept(k))
@@ -197,7 +200,9 @@ func (l *Log) isTrimmed(r *record) bool {
 }
 
 // selectBefore returns the purges for List, newest first.
-func (l *Log) selectBefore(before ID, limit int) (logged []record, kept []*keptReceipt) {
+func (l *Log) selectBefore(actor string, before ID, limit int) (logged []record, kept []*keptReceipt) {
+	client := hashActor(actor)
+	isWanted := func(r *record) bool { return actor == "" || r.usage.holder.Client == client }
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	end, keptEnd := len(l.index), len(l.kept.all)
@@ -206,13 +211,16 @@ func (l *Log) selectBefore(before ID, limit int) (logged []record, kept []*keptR
 	} else if before != (ID{}) {
 		end, keptEnd = 0, l.kept.countBefore(before)
 	}
-	logged = slices.Clone(l.index[max(0, end-limit):end])
-	slices.Reverse(logged)
+	for i := end - 1; i >= 0 && len(logged) < limit; i-- {
+		if isWanted(&l.index[i]) {
+			logged = append(logged, l.index[i])
+		}
+	}
 	for _, k := range slices.Backward(l.kept.all[:keptEnd]) {
 		if len(logged)+len(kept) >= limit {
 			break
 		}
-		if _, isLogged := l.find(k.id); !isLogged {
+		if _, isLogged := l.find(k.id); !isLogged && isWanted(&k.record) {
 			kept = append(kept, k)
 		}
 	}

@@ -31,8 +31,10 @@ type usage struct {
 	units  int
 }
 
+func hashActor(name string) uint64 { return xxh3.HashString(name) }
+
 func usageOf(e *Entry, encodedBytes int) usage {
-	u := usage{holder: share.Holder[uint64]{Client: xxh3.HashString(e.Actor)}}
+	u := usage{holder: share.Holder[uint64]{Client: hashActor(e.Actor)}}
 	if host := e.Purges[0].Host; host != "" {
 		u.holder.Group = xxh3.HashString(authority.WithoutPort(host))
 	}
