@@ -144,7 +144,10 @@ func (d *Disk) sealOpen(t testing.TB) {
 	}
 }
 
-// testBody returns n bytes that encode the tag and their offset throughout.
+// testBody returns n bytes that encode the tag and their offset throughout. It writes only to a new slice,
+// so it skips the race detector.
+//
+//go:norace
 func testBody(tag uint64, n int) []byte {
 	b := make([]byte, n+16)
 	for i := 0; i < n; i += 16 {
@@ -207,7 +210,7 @@ func (d *Disk) read(key Key) (uint64, error) {
 
 func readStored(s *Stored) (uint64, error) {
 	tag := s.Meta().Order
-	got, err := io.ReadAll(io.NewSectionReader(s, 0, s.Meta().Length))
+	got, err := readInPieces(s)
 	if err != nil {
 		return tag, err
 	}
@@ -223,6 +226,23 @@ func readStored(s *Stored) (uint64, error) {
 		return tag, fmt.Errorf("%w: the body of another key", errWrongBytes)
 	}
 	return tag, nil
+}
+
+// readInPieces reads a body in growing pieces, which begin and end within blocks. A short body is no error.
+func readInPieces(s *Stored) ([]byte, error) {
+	body := make([]byte, s.Meta().Length)
+	done := 0
+	for piece := 512; done < len(body); piece *= 3 {
+		n, err := s.ReadAt(body[done:min(done+piece, len(body))], int64(done))
+		done += n
+		if err == io.EOF {
+			break
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return body[:done], nil
 }
 
 func wantTag(t testing.TB, d *Disk, key Key, tag uint64) {

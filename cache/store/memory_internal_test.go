@@ -108,12 +108,13 @@ func putTagged(t *testing.T, m *Memory, key Key, k uint64, size int) {
 }
 
 func hasTag(body []byte, k uint64) bool {
-	for ; len(body) >= 8; body = body[8:] {
-		if binary.LittleEndian.Uint64(body) != k {
-			return false
-		}
+	if len(body) == 0 {
+		return true
 	}
-	return len(body) == 0
+	if len(body)%8 != 0 || binary.LittleEndian.Uint64(body) != k {
+		return false
+	}
+	return bytes.Equal(body[8:], body[:len(body)-8]) // each word equals the word before it
 }
 
 // startMemory runs m until the returned function is called.

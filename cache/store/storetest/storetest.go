@@ -4,9 +4,11 @@ package storetest
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
+	"reflect"
 	"runtime"
 	"testing"
 	"time"
@@ -82,18 +84,16 @@ func (s *Subject) meta(tag string, length int64) store.Meta {
 //
 //go:norace
 func Body(tag string, n int) []byte {
-	body := make([]byte, n)
+	body := make([]byte, n+8)
 	seed := uint64(14695981039346656037)
 	for i := range len(tag) {
 		seed = (seed ^ uint64(tag[i])) * 1099511628211
 	}
-	for i := range body {
-		if i%8 == 0 {
-			seed = (seed ^ uint64(i)) * 1099511628211
-		}
-		body[i] = byte(seed >> (i % 8 * 8))
+	for i := 0; i < n; i += 8 {
+		seed = (seed ^ uint64(i)) * 1099511628211
+		binary.LittleEndian.PutUint64(body[i:], seed)
 	}
-	return body
+	return body[:n:n]
 }
 
 // fill writes body under the key text in chunks of varying size, commits it and returns the reference.
@@ -144,6 +144,10 @@ func (s *Subject) wantObject(t *testing.T, text, tag string, n int, meta store.M
 	if err := check(st, Body(tag, n)); err != nil {
 		t.Fatalf("%s: %v", text, err)
 	}
+	// cmp takes seconds for a large header, because it compares each byte by reflection.
+	if reflect.DeepEqual(meta, *st.Meta()) {
+		return
+	}
 	if diff := cmp.Diff(meta, *st.Meta(), cmpopts.EquateEmpty()); diff != "" {
 		t.Fatalf("%s: meta differs (-want +got):\n%s", text, diff)
 	}
@@ -166,7 +170,7 @@ func check(st *store.Stored, want []byte) error {
 	if st.Meta().Length != int64(len(want)) {
 		return fmt.Errorf("length %d, want %d", st.Meta().Length, len(want))
 	}
-	got, err := io.ReadAll(io.NewSectionReader(st, 0, int64(len(want))+1))
+	got, err := readUpTo(st, len(want)+1)
 	if err != nil {
 		return fmt.Errorf("read: %w", err)
 	}
@@ -419,4 +423,21 @@ func testRemoveWhileOpen(t *testing.T, s *Subject) {
 	}
 	ref.Close()
 	ref.Close() // a second Close must not release another reference
+}
+
+// readUpTo reads at most limit bytes in growing pieces, like io.ReadAll, but allocates only once.
+func readUpTo(r io.ReaderAt, limit int) ([]byte, error) {
+	body := make([]byte, limit)
+	done := 0
+	for piece := 512; done < limit; piece += piece / 2 {
+		n, err := r.ReadAt(body[done:min(done+piece, limit)], int64(done))
+		done += n
+		if err == io.EOF {
+			break
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return body[:done], nil
 }
