@@ -4,6 +4,7 @@ package cache
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/fnv"
@@ -107,15 +108,14 @@ func representation(target int, lang string, version int) (string, []byte) {
 func uniqueBody(name string, size int64) []byte {
 	h := fnv.New64a()
 	_, _ = h.Write([]byte(name))
-	body := make([]byte, size)
-	for i, x := 0, h.Sum64()|1; i < len(body); i++ {
-		if i%8 == 0 { // xorshift
-			x ^= x << 13
-			x ^= x >> 7
-			x ^= x << 17
-		}
-		body[i] = byte(x >> (i % 8 * 8))
+	body := make([]byte, size+8)
+	for i, x := int64(0), h.Sum64()|1; i < size; i += 8 { // xorshift
+		x ^= x << 13
+		x ^= x >> 7
+		x ^= x << 17
+		binary.LittleEndian.PutUint64(body[i:], x)
 	}
+	body = body[:size:size]
 	copy(body, name+"\n")
 	return body
 }

@@ -40,6 +40,7 @@ import (
 	"path"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -99,6 +100,8 @@ type fixture struct {
 	// authority is the authority of requests. The default is a.test.
 	authority string
 	close     func()
+	tiered    *store.Tiered // the store without its wrappers
+	stopLoops func()
 	purgeLog  purgeLog
 	keyRules  route.KeyRules // the active key rules
 	// storeWrappers decorate the store.
@@ -172,19 +175,12 @@ func (b *fixture) open(disk store.DiskConfig) {
 	b.startAndReplayPurges(tiered, func() {
 		b.cache = New(Config{Store: st, Proxy: proxy.New(proxy.Config{Origin: cachetest.Origin(b.origin.respond)}), Match: b.matchRoute})
 	})
-	ctx, cancel := context.WithCancel(context.Background())
-	ran := make(chan error, 2)
-	go func() { ran <- tiered.Run(ctx) }()
-	go func() { ran <- b.cache.purges.Run(ctx) }()
+	b.tiered = tiered
+	b.startLoops()
 	b.close = func() {
 		b.cache.proxy.Close()
 		b.cache.Close()
-		cancel()
-		for range 2 {
-			if err := <-ran; err != nil && !errors.Is(err, context.Canceled) {
-				t.Error("Run:", err)
-			}
-		}
+		b.stopLoops()
 		if err := tiered.Close(); err != nil {
 			t.Error("store.Close:", err)
 		}
@@ -192,6 +188,37 @@ func (b *fixture) open(disk store.DiskConfig) {
 			t.Errorf("%d bodies of the origin's were not closed", n)
 		}
 	}
+}
+
+// startLoops runs the background work of the store and the purge table until stopLoops is called.
+func (b *fixture) startLoops() {
+	ctx, cancel := context.WithCancel(context.Background())
+	ran := make(chan error, 2)
+	go func() { ran <- b.tiered.Run(ctx) }()
+	go func() { ran <- b.cache.purges.Run(ctx) }()
+	b.stopLoops = func() {
+		cancel()
+		for range 2 {
+			if err := <-ran; err != nil && !errors.Is(err, context.Canceled) {
+				b.t.Error("Run:", err)
+			}
+		}
+	}
+}
+
+// sleep lets simulated time pass. The idle loops wake half a million times a day, so they rest in the middle of a
+// long sleep. Before and after that rest, they run for longer than their longest interval.
+func (b *fixture) sleep(d time.Duration) {
+	const awake = 15 * time.Minute
+	if d <= 2*awake {
+		time.Sleep(d)
+		return
+	}
+	time.Sleep(awake)
+	b.stopLoops()
+	time.Sleep(d - 2*awake)
+	b.startLoops()
+	time.Sleep(awake)
 }
 
 type originFunc func(*http.Request) (*http.Response, error)
@@ -325,7 +352,24 @@ func (w *recorder) Write(p []byte) (int, error) {
 	if w.clientCtx != nil && w.clientCtx.Err() != nil {
 		return 0, w.clientCtx.Err()
 	}
+	w.reserve(len(p))
 	return w.body.Write(p)
+}
+
+// reserve makes space for n more bytes, and for the whole of a large body. Under the race detector, a bytes.Buffer
+// that grows by itself is the largest cost of such a body.
+func (w *recorder) reserve(n int) {
+	const large, reservedMax = 256 << 10, 64 << 20
+	if n <= w.body.Available() {
+		return
+	}
+	size := max(w.body.Len()+n, 2*w.body.Len())
+	declared, _ := strconv.Atoi(w.sentHeader.Get("Content-Length"))
+	if size > large && declared >= w.body.Len()+n {
+		size = min(declared, max(size, reservedMax))
+	}
+	grown := make([]byte, 0, size)
+	w.body = *bytes.NewBuffer(append(grown, w.body.Bytes()...))
 }
 
 func (w *recorder) Flush() {}
@@ -446,7 +490,7 @@ func (b *fixture) runStoryStep(verb, rest string, fields []message.Field, files 
 		return b.origin.check(verb, arg, value)
 	case "sleep":
 		d, err := time.ParseDuration(arg)
-		time.Sleep(d)
+		b.sleep(d)
 		return err
 	default:
 		return errors.New("no such step")
