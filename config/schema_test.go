@@ -3,11 +3,13 @@ package config
 import (
 	"bytes"
 	"encoding/json"
+	"maps"
 	"os"
 	"path"
 	"path/filepath"
 	"reflect"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -25,10 +27,29 @@ const schemaFile = "edge.schema.json"
 // commentDirs are the directories of the packages that declare configuration types.
 var commentDirs = []string{".", "../server/certs", "../server", "../server/gate", "../admin", "../cluster", "../cache/store", "../origin", "../request/route", "../request/access/signedurl", "../dnsgeo", "../origin/pool", "../admin/notify", "../publish", "../server/stream"}
 
+// docComments returns the doc comments of commentDirs. It parses their source only once for all tests.
+var docComments = sync.OnceValues(func() (map[string]string, error) {
+	var r jsonschema.Reflector
+	for _, dir := range commentDirs {
+		if err := r.AddGoComments("edgecdn/config", dir, jsonschema.WithFullComment()); err != nil {
+			return nil, err
+		}
+	}
+	for key, comment := range r.CommentMap {
+		r.CommentMap[key] = strings.Join(strings.Fields(comment), " ")
+	}
+	return r.CommentMap, nil
+})
+
 // reflector returns a schema reflector with the doc comments of commentDirs.
 func reflector(t *testing.T) *jsonschema.Reflector {
 	t.Helper()
-	r := &jsonschema.Reflector{
+	comments, err := docComments()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &jsonschema.Reflector{
+		CommentMap:                 maps.Clone(comments),
 		FieldNameTag:               "yaml",
 		RequiredFromJSONSchemaTags: true,
 		ExpandedStruct:             true,
@@ -41,15 +62,6 @@ func reflector(t *testing.T) *jsonschema.Reflector {
 			return path.Base(typ.PkgPath()) + "." + typ.Name()
 		},
 	}
-	for _, dir := range commentDirs {
-		if err := r.AddGoComments("edgecdn/config", dir, jsonschema.WithFullComment()); err != nil {
-			t.Fatal(err)
-		}
-	}
-	for key, comment := range r.CommentMap {
-		r.CommentMap[key] = strings.Join(strings.Fields(comment), " ")
-	}
-	return r
 }
 
 const variablePattern = `\$\{` // any scalar may come from the environment
