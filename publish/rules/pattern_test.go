@@ -1,4 +1,8 @@
+//go:build !race
+
 package rules
+
+// These tests start no goroutine, so the race detector would only slow them down.
 
 import (
 	"fmt"

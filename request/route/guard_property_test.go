@@ -1,8 +1,13 @@
+//go:build !race
+
 package route
+
+// These tests start no goroutine, so the race detector would only slow them down.
 
 import (
 	"math/rand/v2"
 	"net/url"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -10,8 +15,6 @@ import (
 
 	"golang.org/x/text/unicode/norm"
 )
-
-func pickOne[T any](r *rand.Rand, from ...T) T { return from[r.IntN(len(from))] }
 
 func randomPath(r *rand.Rand) (path string) {
 	for range 1 + r.IntN(3) {
@@ -169,5 +172,71 @@ func TestNoOpenPathRunsARestrictedScript(t *testing.T) {
 	}
 	if compared < 5000 {
 		t.Errorf("only %d paths were compared, want at least 5,000", compared)
+	}
+}
+
+// The second table shares the routes with another host, and drops each route as soon as it needs the next.
+func TestSharedAndDroppedRoutesRestrictAlike(t *testing.T) {
+	layouts := map[string]*Layout{"web": {Index: "index.html", Try: []string{"{path}", "{path}.php", "/a/c.php"}}}
+	for seed := range uint64(500) {
+		r := rand.New(rand.NewPCG(seed, 6))
+		h, neighbour := randomRestrictedHost(r), randomRestrictedHost(r)
+		neighbour.Names = []string{"neighbour.test"}
+		neighbour.Routes = h.Routes
+		alone, crowded := newTable(t, h), newTable(t, neighbour, h)
+		crowded.kept.limit = 1
+		alone.SetLayouts(layouts)
+		crowded.SetLayouts(layouts)
+		for range 40 {
+			target := pickOne(r, randomPath(r), randomSpelling(r))
+			want, wanted := outcome(alone, get(target))
+			got, route := outcome(crowded, get(target))
+			if got != want || (route != nil && !(route.SameAs(wanted) && reflect.DeepEqual(route.Access, wanted.Access))) {
+				t.Fatalf("seed %d: %s is %s, want %s with the same route", seed, target, got, want)
+			}
+		}
+	}
+}
+
+// A request with escaped slashes is subject to the checks of both interpretations, and is cached only
+// if they agree.
+func TestEscapedSlashCannotBypassRestriction(t *testing.T) {
+	served := 0
+	for seed := range uint64(1500) {
+		r := rand.New(rand.NewPCG(seed, 3))
+		table := newTable(t, randomRestrictedHost(r))
+		for range 20 {
+			sent := ""
+			for name := range strings.SplitSeq(randomPath(r)[1:], "/") {
+				sent += pickOne(r, "/", "%2F") + name
+			}
+			sent = "/" + strings.TrimPrefix(strings.TrimPrefix(sent, "/"), "%2F")
+			request := get(sent)
+			_, got := outcome(table, request)
+			if got == nil {
+				continue
+			}
+			for _, slash := range []string{"/", url.PathEscape("|")} { // a separator, or a part of the name
+				read := strings.ReplaceAll(sent, "%2F", slash)
+				route := table.catchAll.find(read)
+				want := interpretation{route, route.matchingRules(read, request)}.effectiveRoute()
+				if !got.Bypass && (got.Pattern != want.Pattern || got.MatchedRules != want.MatchedRules) {
+					t.Fatalf("seed %d: %s is cached, but %s has other settings", seed, sent, read)
+				}
+				has, needs := got.restrictions(0), want.restrictions(0)
+				if has.refuses(request) {
+					continue
+				}
+				if ask := needs.credentials.Ask; needs.refuses(request) || ask != nil && (got.Credentials.Ask == nil || got.Credentials.Ask.Origin != ask.Origin) {
+					t.Fatalf("seed %d: %s escapes a restriction of %s", seed, sent, read)
+				}
+				if got.Bypass {
+					served++
+				}
+			}
+		}
+	}
+	if served < 1000 {
+		t.Errorf("only %d paths with two readings were served", served)
 	}
 }

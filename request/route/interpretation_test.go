@@ -1,11 +1,6 @@
 package route
 
-import (
-	"math/rand/v2"
-	"net/url"
-	"strings"
-	"testing"
-)
+import "testing"
 
 func TestEscapedSlashIsRestricted(t *testing.T) {
 	for name, host := range restrictedHosts("web", "/@acme/*", "/projects/acme/*", "/a/b") {
@@ -44,48 +39,5 @@ func TestEscapedSlashUsesStricterInterpretation(t *testing.T) {
 		if r := apply(t, table, get(target)); r.Origin != want.origin || r.Bypass != want.bypass {
 			t.Errorf("%s: origin %s, bypass %v", target, r.Origin, r.Bypass)
 		}
-	}
-}
-
-// A request with escaped slashes is subject to the checks of both interpretations, and is cached only
-// if they agree.
-func TestEscapedSlashCannotBypassRestriction(t *testing.T) {
-	served := 0
-	for seed := range uint64(1500) {
-		r := rand.New(rand.NewPCG(seed, 3))
-		table := newTable(t, randomRestrictedHost(r))
-		for range 20 {
-			sent := ""
-			for name := range strings.SplitSeq(randomPath(r)[1:], "/") {
-				sent += pickOne(r, "/", "%2F") + name
-			}
-			sent = "/" + strings.TrimPrefix(strings.TrimPrefix(sent, "/"), "%2F")
-			request := get(sent)
-			_, got := outcome(table, request)
-			if got == nil {
-				continue
-			}
-			for _, slash := range []string{"/", url.PathEscape("|")} { // a separator, or a part of the name
-				read := strings.ReplaceAll(sent, "%2F", slash)
-				route := table.catchAll.find(read)
-				want := interpretation{route, route.matchingRules(read, request)}.effectiveRoute()
-				if !got.Bypass && (got.Pattern != want.Pattern || got.MatchedRules != want.MatchedRules) {
-					t.Fatalf("seed %d: %s is cached, but %s has other settings", seed, sent, read)
-				}
-				has, needs := got.restrictions(0), want.restrictions(0)
-				if has.refuses(request) {
-					continue
-				}
-				if ask := needs.credentials.Ask; needs.refuses(request) || ask != nil && (got.Credentials.Ask == nil || got.Credentials.Ask.Origin != ask.Origin) {
-					t.Fatalf("seed %d: %s escapes a restriction of %s", seed, sent, read)
-				}
-				if got.Bypass {
-					served++
-				}
-			}
-		}
-	}
-	if served < 1000 {
-		t.Errorf("only %d paths with two readings were served", served)
 	}
 }

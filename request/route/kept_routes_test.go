@@ -2,10 +2,8 @@ package route
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"reflect"
 	"sync"
 	"testing"
 )
@@ -74,29 +72,6 @@ func TestRoutesThatAreNotSharedAreNeverDropped(t *testing.T) {
 	requestEveryRoute(t, table, hosts)
 	if dropped := table.kept.stats.Dropped.Load(); dropped != 0 {
 		t.Errorf("%d routes were dropped, want none", dropped)
-	}
-}
-
-// The second table shares the routes with another host, and drops each route as soon as it needs the next.
-func TestSharedAndDroppedRoutesRestrictAlike(t *testing.T) {
-	layouts := map[string]*Layout{"web": {Index: "index.html", Try: []string{"{path}", "{path}.php", "/a/c.php"}}}
-	for seed := range uint64(500) {
-		r := rand.New(rand.NewPCG(seed, 6))
-		h, neighbour := randomRestrictedHost(r), randomRestrictedHost(r)
-		neighbour.Names = []string{"neighbour.test"}
-		neighbour.Routes = h.Routes
-		alone, crowded := newTable(t, h), newTable(t, neighbour, h)
-		crowded.kept.limit = 1
-		alone.SetLayouts(layouts)
-		crowded.SetLayouts(layouts)
-		for range 40 {
-			target := pickOne(r, randomPath(r), randomSpelling(r))
-			want, wanted := outcome(alone, get(target))
-			got, route := outcome(crowded, get(target))
-			if got != want || (route != nil && !(route.SameAs(wanted) && reflect.DeepEqual(route.Access, wanted.Access))) {
-				t.Fatalf("seed %d: %s is %s, want %s with the same route", seed, target, got, want)
-			}
-		}
 	}
 }
 

@@ -179,3 +179,5 @@ func TestIntersectionOfAddresses(t *testing.T) {
 		}
 	}
 }
+
+func pickOne[T any](r *rand.Rand, from ...T) T { return from[r.IntN(len(from))] }
