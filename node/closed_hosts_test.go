@@ -90,6 +90,7 @@ hosts:
 
 			removeFiles(t, dir)
 			s.mustReload()
+			s.expect("own.test", "PURGE /a > 503")
 			s.expect("127.0.0.1", "PURGE "+tt.request+" > "+tt.want)
 			expect("open.test", isPurged)
 

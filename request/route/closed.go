@@ -25,6 +25,7 @@ type Remains struct {
 // the host's published files up to date.
 func (h *Host) Closed(keepsSite bool) Host {
 	closed := Host{Names: h.Names, Rules: []Rule{{Respond: lacksFileResponse}}, Remains: new(Remains)}
+	closed.Purge = new(true) // so that a PURGE reaches the rule: a 405 would tell the sender not to try again
 	if keepsSite {
 		closed.Origin = Published
 		closed.Previews = h.Previews
