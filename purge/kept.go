@@ -64,20 +64,6 @@ func indexKept(all []*keptReceipt) keptReceipts {
 	return kept
 }
 
-// countBefore returns how many receipts precede a purge that is not in the log. If that purge is not kept either,
-// only the time in its ID tells its place.
-func (kept *keptReceipts) countBefore(id ID) int {
-	if i, ok := kept.byID[id]; ok {
-		return i
-	}
-	for i, k := range slices.Backward(kept.all) {
-		if slices.Compare(k.id[:], id[:]) < 0 {
-			return i + 1
-		}
-	}
-	return 0
-}
-
 // keyUse returns the use of an idempotency key after a time, or nil.
 func (kept *keptReceipts) keyUse(key [16]byte, after time.Time) *keyUse {
 	k := kept.byKey[key]

@@ -191,6 +191,9 @@ func TestListOfOneSenderSkipsAFlood(t *testing.T) {
 	if !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
+	if all := n.listOf("blog", ID{0xff}, 10); len(all) != len(want) {
+		t.Errorf("%d receipts precede a purge that has not arrived, want %d", len(all), len(want))
+	}
 }
 
 func TestKeptReceiptsAreLimitedAndShared(t *testing.T) {

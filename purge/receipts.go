@@ -174,7 +174,7 @@ func (l *Log) Receipt(id ID) (Receipt, bool) {
 }
 
 // List returns up to limit receipts, newest first, of the purges logged earlier than before. The zero
-// ID starts at the newest purge. An ID whose receipt has expired yields the kept receipts that are older.
+// ID starts at the newest purge. An ID without a receipt yields the purges that were made earlier.
 func (l *Log) List(before ID, limit int) []Receipt { return l.listOf("", before, limit) }
 
 // listOf is List for the purges of one actor, or of all if actor is "".
@@ -202,14 +202,20 @@ func (l *Log) isTrimmed(r *record) bool {
 // selectBefore returns the purges for List, newest first.
 func (l *Log) selectBefore(actor string, before ID, limit int) (logged []record, kept []*keptReceipt) {
 	client := hashActor(actor)
-	isWanted := func(r *record) bool { return actor == "" || r.usage.holder.Client == client }
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	end, keptEnd := len(l.index), len(l.kept.all)
+	hasPlace := true // otherwise only the time in the ID tells which purges are earlier
 	if i, isLogged := l.find(before); isLogged {
 		end = i
-	} else if before != (ID{}) {
-		end, keptEnd = 0, l.kept.countBefore(before)
+	} else if i, isKept := l.kept.byID[before]; isKept {
+		end, keptEnd = 0, i
+	} else {
+		hasPlace = before == ID{}
+	}
+	isWanted := func(r *record) bool {
+		isEarlier := hasPlace || slices.Compare(r.id[:], before[:]) < 0
+		return isEarlier && (actor == "" || r.usage.holder.Client == client)
 	}
 	for i := end - 1; i >= 0 && len(logged) < limit; i-- {
 		if isWanted(&l.index[i]) {

@@ -62,7 +62,7 @@ func (f *fakePurges) Receipt(_ context.Context, id purge.ID) (purge.Receipt, boo
 }
 
 func (f *fakePurges) List(context.Context, string, purge.ID, int) []purge.Receipt { return nil }
-func (f *fakePurges) Watch(context.Context) <-chan purge.Receipt          { return nil }
+func (f *fakePurges) Watch(context.Context) <-chan purge.Receipt                  { return nil }
 func (f *fakePurges) Counts(ctx context.Context, id purge.ID) (purge.Receipt, bool) {
 	return f.Receipt(ctx, id)
 }
