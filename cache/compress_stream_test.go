@@ -125,19 +125,20 @@ func TestLargeTextIsStreamedInTheSmallestCoding(t *testing.T) {
 		{large, large, "gzip, br;q=0.9", "gzip"},
 		{large, large, "gzip", "gzip"},
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			b := newFixture(t, route.Host{}, false)
-			text := compressibleText(tt.size, "x")
-			origin := b.pipeTextFromOrigin(tt.length)
-			var clients sync.WaitGroup
-			w := b.startGet(&clients, new(recorder), "/a", acceptEncoding(tt.accept))
-			_, _ = origin.Write(text)
-			origin.Close()
-			clients.Wait()
-			if got := w.sentHeader.Get("Content-Encoding"); got != tt.want || decodedBody(w) != string(text) {
-				t.Errorf("%+v: got %q, or a wrong body", tt, got)
-			}
-		})
+		for _, cookies := range [][]message.Field{nil, {analyticsCookie}} {
+			synctest.Test(t, func(t *testing.T) {
+				b := newFixture(t, route.Host{}, false)
+				text := compressibleText(tt.size, "x")
+				b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) {
+					header := []string{"Cache-Control", "max-age=600", "Content-Type", "text/javascript"}
+					return originResponse(200, bytes.NewReader(text), tt.length, header...)(r)
+				}
+				w := b.do(t.Context(), b.request("GET", "/a.js", append(cookies, acceptEncoding(tt.accept))...))
+				if got := w.sentHeader.Get("Content-Encoding"); got != tt.want || decodedBody(w) != string(text) {
+					t.Errorf("%+v with the cookies %v: got %q, or a wrong body", tt, cookies, got)
+				}
+			})
+		}
 	}
 }
 

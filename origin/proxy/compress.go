@@ -53,7 +53,11 @@ func (x *Responder) onTheFlyCoding(resp *http.Response, fields []message.Field) 
 		return -1
 	}
 	weights := compress.ParseWeights(x.r.Fields)
-	return weights.BestStreamed(weights.Accepted() & compress.Set(rt.Codings))
+	cacheableLength := int64(-1)
+	if x.cacheable {
+		cacheableLength = resp.ContentLength
+	}
+	return weights.BestStreamed(weights.Accepted()&compress.Set(rt.Codings), cacheableLength)
 }
 
 // compressedHeaders adjusts response headers for a compressed body.
