@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -78,6 +79,34 @@ func TestFirstNodeFinishesDiscovery(t *testing.T) {
 		a := startNode(t, newMemNetwork(), config(t, 1), Hooks{}, nil)
 		if took := waitFor(t, time.Minute, "the search ends", func() bool { return !a.Searching() }); took != discoveryTimeout {
 			t.Errorf("it took %v", took)
+		}
+	})
+}
+
+// The news that b has left reaches a again, just after b has returned, and before b has sent any gossip.
+func TestLateDepartureDoesNotRemoveAMovedNode(t *testing.T) {
+	runInSynctest(t, func(t *testing.T) {
+		e := newMemNetwork()
+		a, b, c := startThreeNodes(t, e, func(cfg *Config) { cfg.Preset = "wan" })
+		b.stop()
+		hasLeft := func() bool { return a.member("b").Status == Left && c.member("b").Status == Left }
+		waitFor(t, 5*time.Second, "b has left", hasLeft)
+		e.partition(1, "10.0.0.3")
+		cfg := b.cfg
+		cfg.Listen = "10.0.0.9:7946"
+		startNode(t, e, cfg, Hooks{}, nil)
+		synctest.Wait()
+		if status := a.member("b").Status; status != Alive {
+			t.Fatalf("after its return, b is %v", status)
+		}
+
+		e.partition(0, "10.0.0.3")
+		if err := c.join(a.Address()); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		if status := a.member("b").Status; status != Alive {
+			t.Errorf("after the late news, b is %v", status)
 		}
 	})
 }
