@@ -83,32 +83,47 @@ func TestFirstNodeFinishesDiscovery(t *testing.T) {
 	})
 }
 
-// The news that b has left reaches a again, just after b has returned, and before b has sent any gossip.
+// Node c is cut off after node b has left. It repeats that news to node a just after b has returned at a new address,
+// and before b has sent any gossip.
 func TestLateDepartureDoesNotRemoveAMovedNode(t *testing.T) {
-	runInSynctest(t, func(t *testing.T) {
-		e := newMemNetwork()
-		a, b, c := startThreeNodes(t, e, func(cfg *Config) { cfg.Preset = "wan" })
-		b.stop()
-		hasLeft := func() bool { return a.member("b").Status == Left && c.member("b").Status == Left }
-		waitFor(t, 5*time.Second, "b has left", hasLeft)
-		e.partition(1, "10.0.0.3")
-		cfg := b.cfg
-		cfg.Listen = "10.0.0.9:7946"
-		startNode(t, e, cfg, Hooks{}, nil)
-		synctest.Wait()
-		if status := a.member("b").Status; status != Alive {
-			t.Fatalf("after its return, b is %v", status)
-		}
+	for name, takesOverName := range map[string]bool{"after a stop": false, "after a stop, a start and a kill": true} {
+		t.Run(name, func(t *testing.T) {
+			runInSynctest(t, func(t *testing.T) { testLateDeparture(t, takesOverName) })
+		})
+	}
+}
 
-		e.partition(0, "10.0.0.3")
-		if err := c.join(a.Address()); err != nil {
-			t.Fatal(err)
-		}
+func testLateDeparture(t *testing.T, takesOverName bool) {
+	e := newMemNetwork()
+	a, b, c := startThreeNodes(t, e, func(cfg *Config) { cfg.Preset = "lan" })
+	b.stop()
+	hasLeft := func() bool { return a.member("b").Status == Left && c.member("b").Status == Left }
+	waitFor(t, 5*time.Second, "b has left", hasLeft)
+	e.partition(1, "10.0.0.3")
+	cfg := b.cfg
+	if takesOverName {
+		// Otherwise the takeover would wait for c, and b would send gossip meanwhile.
+		waitFor(t, time.Minute, "c is dead", func() bool { return a.member("c").Status == Dead })
+		b = startNode(t, e, cfg, Hooks{}, nil)
+		waitFor(t, time.Second, "b is back", func() bool { return a.member("b").Status == Alive })
+		b.kill()
+	}
+	cfg.Listen = "10.0.0.9:7946"
+	b = startNode(t, e, cfg, Hooks{}, nil)
+	waitFor(t, 5*time.Second, "b has moved", func() bool {
 		synctest.Wait()
-		if status := a.member("b").Status; status != Alive {
-			t.Errorf("after the late news, b is %v", status)
-		}
+		moved := a.member("b")
+		return moved.Status == Alive && moved.Address == b.Address()
 	})
+
+	e.partition(0, "10.0.0.3")
+	if err := c.join(a.Address()); err != nil {
+		t.Fatal(err)
+	}
+	synctest.Wait()
+	if status := a.member("b").Status; status != Alive {
+		t.Errorf("after the late news, b is %v", status)
+	}
 }
 
 func TestKilledNodeReturnsAtAnotherAddress(t *testing.T) {
