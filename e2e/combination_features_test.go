@@ -217,6 +217,7 @@ var comboFeatures = []struct {
 		for i := range 3 {
 			s.serve(comboResource{path: fmt.Sprintf("/assets/chunk-%d.js", i), size: 3000, prepareRequest: accept, respond: sendSlowly})
 		}
+		s.serve(comboResource{path: "/assets/bundle.js", size: 300_000, prepareRequest: accept}) // so large that br wins
 	}},
 	{"images", onAny, 30, addImages},
 	{"max_bytes", onAny, 15, func(d dice, s *comboSite) { s.host.add(`cache: {max_bytes: 16KiB}`) }},
