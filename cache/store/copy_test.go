@@ -18,7 +18,7 @@ func TestNewObjectStaysUntilItIsCopied(t *testing.T) {
 		}
 	}
 	limit := b.memory.budget.Load() / pinnedBudgetDivisor
-	if pinned := b.pinnedBytes.Load(); pinned > limit || pinned < limit-2*size {
+	if pinned, _ := b.pinnedBytes.usage(); pinned > limit || pinned < limit-2*size {
 		t.Errorf("%d bytes are pinned; the limit is %d", pinned, limit)
 	}
 	for i := range limit/size - 1 {
@@ -26,8 +26,41 @@ func TestNewObjectStaysUntilItIsCopied(t *testing.T) {
 			t.Errorf("object %d was evicted before its copy", i)
 		}
 	}
-	if b.dropCopies(); b.pinnedBytes.Load() != 0 || b.Stats().CopiesPending != 0 {
-		t.Errorf("%d bytes are pinned by an empty queue", b.pinnedBytes.Load())
+	b.dropCopies()
+	if pinned, _ := b.pinnedBytes.usage(); pinned != 0 || b.Stats().CopiesPending != 0 {
+		t.Errorf("%d bytes are pinned by an empty queue", pinned)
+	}
+}
+
+func TestOneOriginLeavesTheCopyQueueForOthers(t *testing.T) {
+	b := openTiered(t, t.TempDir()).claim(t, 1, 0)
+	defer b.Close()
+	const size, floodObjects = 20_000, 2 * copyQueueSize // several times the memory tier
+	flood := func(name string) {
+		for i := range floodObjects {
+			if err := b.put(t, fmt.Sprint(name, i), size, Meta{Origin: 1}); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	flood("before")
+	if err := b.put(t, "other", size, Meta{Origin: 2}); err != nil {
+		t.Fatal(err)
+	}
+	flood("after")
+	if got := b.Stats().CopiesPending; got != copyQueueSize+1 {
+		t.Errorf("got %d queued copies, want the %d of the flood and one more", got, copyQueueSize)
+	}
+	for len(b.copyQueue) > 0 {
+		b.runCopy(<-b.copyQueue)
+	}
+	stored, err := b.disk.Open(b.Hasher().Key("other"))
+	if err != nil {
+		t.Fatalf("the other origin's object: got %v, want a copy on disk", err)
+	}
+	stored.Close()
+	if places, _ := b.copyPlaces.usage(); places != 0 {
+		t.Errorf("an empty queue has %d places taken", places)
 	}
 }
 

@@ -1,11 +1,14 @@
 package store
 
-// disk_backlog.go lets fills wait briefly for the writer and for reclaim, so that a burst is stored.
+// disk_backlog.go divides the bytes that wait to be written among origins. It lets fills wait briefly for the writer
+// and for reclaim, so that a burst is stored.
 
 import (
 	"errors"
 	"sync/atomic"
 	"time"
+
+	"edgecdn/internal/share"
 )
 
 // fillSpaceTimeout limits the total time that one object waits for space.
@@ -15,12 +18,57 @@ const fillSpaceTimeout = 2 * time.Second
 // it.
 var errMustWait = errors.New("disk: no room yet")
 
+// reclaimHolder holds the records that reclaim reinserts. Reclaim has a share like an origin, because all origins
+// would wait for space if one origin's flood could keep reclaim waiting.
+var reclaimHolder = holder{Group: -1}
+
+// backlog records who has appended the bytes that are not yet written. The volume's mu guards it.
+type backlog struct {
+	ledger share.Ledger[int]
+	parts  []backlogPart // in the order of writing
+	// timedOut has the holders whose wait has timed out since the writer last caught up. Their fills do not wait:
+	// a disk that stays too slow must not delay every response.
+	timedOut map[holder]bool
+}
+
+type backlogPart struct {
+	holder holder
+	bytes  int64
+}
+
+func (b *backlog) bytes() int64 { return int64(b.ledger.Used()) }
+
+// allows reports whether h may append more bytes. One holder gets up to holderMax, and all together an eighth more.
+func (b *backlog) allows(h holder, bytes, holderMax int64) bool {
+	return b.ledger.Check(h, int(bytes), share.LimitFor(int(holderMax))) == share.Allowed
+}
+
+func (b *backlog) add(h holder, bytes int64) {
+	b.ledger.Take(h, int(bytes))
+	if last := len(b.parts) - 1; last >= 0 && b.parts[last].holder == h {
+		b.parts[last].bytes += bytes
+		return
+	}
+	b.parts = append(b.parts, backlogPart{h, bytes})
+}
+
+// removeOldest removes bytes that have been written or abandoned.
+func (b *backlog) removeOldest(bytes int64) {
+	for bytes > 0 {
+		oldest := &b.parts[0]
+		n := min(bytes, oldest.bytes)
+		b.ledger.Release(oldest.holder, int(n))
+		bytes -= n
+		oldest.bytes -= n
+		if oldest.bytes == 0 {
+			b.parts = b.parts[1:]
+		}
+	}
+}
+
 // spaceSignal wakes the fills that wait for space.
 type spaceSignal struct {
 	changed atomic.Pointer[chan struct{}]
-	// overloaded is set when a wait times out, and cleared when the writer has caught up. No fill waits
-	// while it is set: a disk that stays too slow must not delay every response.
-	overloaded atomic.Bool
 }
 
 // next returns a channel that the next wake closes.
@@ -41,10 +89,10 @@ func (s *spaceSignal) wake() {
 
 // retryWhileFull repeats try while it returns errMustWait, and deducts the waits from remaining. The
 // caller must hold no lock.
-func (v *volume) retryWhileFull(remaining *time.Duration, try func(mayWait bool) error) error {
+func (v *volume) retryWhileFull(h holder, remaining *time.Duration, try func(mayWait bool) error) error {
 	for {
 		changed := v.spaceFreed.next()
-		if err := try(*remaining > 0 && !v.spaceFreed.overloaded.Load()); err != errMustWait {
+		if err := try(*remaining > 0); err != errMustWait {
 			return err
 		}
 		signal(v.flushNow)
@@ -52,7 +100,9 @@ func (v *volume) retryWhileFull(remaining *time.Duration, try func(mayWait bool)
 		select {
 		case <-changed:
 		case <-timer.C:
-			v.spaceFreed.overloaded.Store(true)
+			v.mu.Lock()
+			v.backlog.timedOut[h] = true
+			v.mu.Unlock()
 		}
 		timer.Stop()
 		*remaining -= time.Since(began)
@@ -60,9 +110,9 @@ func (v *volume) retryWhileFull(remaining *time.Duration, try func(mayWait bool)
 }
 
 // fullError returns the error for a write that does not fit. Unless the write may wait, it increments
-// dropped.
-func (w *recordWrite) fullError(dropped *atomic.Int64) error {
-	if w.mayWait {
+// dropped. The caller holds v.mu.
+func (v *volume) fullError(w *recordWrite, dropped *atomic.Int64) error {
+	if w.mayWait && !v.backlog.timedOut[w.holder] {
 		return errMustWait
 	}
 	dropped.Add(1)

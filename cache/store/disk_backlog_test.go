@@ -2,12 +2,16 @@ package store
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"edgecdn/internal/unit"
 )
 
 // slowWrites returns a file system on which each write and deletion takes some time.
@@ -121,6 +125,81 @@ func TestFillGivesUpOnStalledWriter(t *testing.T) {
 			t.Errorf("after the stall: %v", err)
 		}
 	})
+}
+
+// putFor stores a body for an origin.
+func (r *runningStore) putFor(origin uint16, key Key, body []byte) error {
+	meta := testMeta(1<<32, len(body))
+	meta.Origin = origin
+	w, err := r.Create(key, meta)
+	if err != nil {
+		return err
+	}
+	defer w.Abort()
+	if _, err := w.Write(body); err != nil {
+		return err
+	}
+	stored, err := w.Commit(meta)
+	if err == nil {
+		stored.Close()
+	}
+	return err
+}
+
+// One origin's fills arrive far faster than the disk writes. Another origin's files are all stored, and wait no
+// longer than a disk of half the speed would make them.
+func TestOneOriginLeavesTheBacklogForOthers(t *testing.T) {
+	const writeTime, floodFills, files = 100 * time.Millisecond, 4, 12 // 10 MiB a second
+	for _, tt := range []struct {
+		name      string
+		diskBytes unit.Bytes
+		fileBytes int
+		waitMax   time.Duration
+	}{
+		{"files that fit in the rest of the backlog", 1 << 30, BodyMax + 1, 0},
+		{"larger files", 1 << 30, 4 << 20, 8 * writeTime},
+		{"a full disk with popular files", 64 << 20, BodyMax + 1, 8 * writeTime},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				tune := defaultTuning
+				tune.fs, tune.backlogMax = slowWrites(writeTime), 16<<20
+				r := startDisk(t, configsOf(tt.diskBytes, t.TempDir()), tune)
+				defer r.stop(t)
+				floodBody, body := testBody(1<<32, 8<<20), testBody(1<<32, tt.fileBytes)
+				var flood sync.WaitGroup
+				defer flood.Wait()
+				var keys atomic.Int64
+				ctx, stop := context.WithCancel(t.Context())
+				defer stop()
+				for range floodFills {
+					flood.Go(func() {
+						for ; ctx.Err() == nil; time.Sleep(3 * writeTime) {
+							_ = r.putFor(1, keyOf(r.Disk, files+int(keys.Add(1))), floodBody) // most are dropped
+						}
+					})
+				}
+				for i := range files {
+					time.Sleep(time.Second)
+					began := time.Now()
+					err := r.putFor(2, keyOf(r.Disk, i), body)
+					if waited := time.Since(began); err != nil || waited > tt.waitMax {
+						t.Errorf("file %d: got %v after %v, want it stored within %v", i, err, waited, tt.waitMax)
+					}
+					for range 2 { // reclaim has to reinsert the file
+						wantTag(t, r.Disk, keyOf(r.Disk, i), 1<<32)
+					}
+				}
+				s := r.Stats().Directories[0]
+				if s.BacklogFull == 0 {
+					t.Error("no fill of the flood was dropped, so the test shows nothing")
+				}
+				if isFull := tt.diskBytes < 1<<30; isFull && s.Reinserted == 0 {
+					t.Error("reclaim reinserted nothing, so the test shows nothing")
+				}
+			})
+		})
+	}
 }
 
 func TestWriteLimitsScaleWithMemory(t *testing.T) {

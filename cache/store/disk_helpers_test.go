@@ -107,7 +107,7 @@ func waitUntil(t testing.TB, what string, condition func() bool) {
 func (d *Disk) allWritten() bool {
 	for _, v := range d.volumes {
 		v.mu.Lock()
-		busy := v.backlogBytes > 0 || len(v.pendingRemovals) > 0
+		busy := v.backlog.bytes() > 0 || len(v.pendingRemovals) > 0
 		v.mu.Unlock()
 		if busy {
 			signal(v.flushNow)

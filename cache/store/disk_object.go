@@ -176,7 +176,10 @@ func (v *volume) freshenFrom(seg *segment, word slotWord, old *objectHead, meta 
 		return err
 	}
 	hitBits := word & (hitMask << hitShift)
-	newSeg, _, err := v.put(&recordWrite{head: head, prefix: &h.recordPrefix, fingerprint: fingerprintOf(h.hash), expectedIndexWord: word, flags: hitBits})
+	newSeg, _, err := v.put(&recordWrite{
+		head: head, prefix: &h.recordPrefix, fingerprint: fingerprintOf(h.hash), expectedIndexWord: word, flags: hitBits,
+		holder: holderOf(meta.Origin),
+	})
 	if err != nil {
 		return err
 	}

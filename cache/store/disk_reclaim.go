@@ -112,6 +112,7 @@ func (v *volume) reclaimEntry(
 		v.stats.recordsEvicted.Add(1)
 		return 0, errors.Join(err, ctx.Err())
 	}
+	w.holder = reclaimHolder
 	newSeg, _, err := v.put(w)
 	if err != nil {
 		if !errors.Is(err, errIndexEntryChanged) {
@@ -126,12 +127,13 @@ func (v *volume) reclaimEntry(
 	return size, nil
 }
 
-// awaitBacklog waits until the writer has caught up enough for size more bytes.
+// awaitBacklog waits until reclaim may append size more bytes. Reclaim leaves at least half of the backlog to fills.
 func (v *volume) awaitBacklog(ctx context.Context, size int64) error {
 	for {
 		changed := v.spaceFreed.next()
 		v.mu.Lock()
-		fits := v.backlogBytes == 0 || v.backlogBytes+size <= v.tuning.backlogMax/2
+		withinHalf := int64(v.backlog.ledger.HeldByGroup(reclaimHolder.Group))+size <= v.tuning.backlogMax/2
+		fits := v.backlog.bytes() == 0 || (withinHalf && v.backlog.allows(reclaimHolder, size, v.tuning.backlogMax))
 		err := v.checkWritable()
 		v.mu.Unlock()
 		if fits || err != nil {

@@ -110,7 +110,7 @@ func (v *volume) endLog() {
 	v.survivorsOutdated = v.survivorsOutdated || hasGap || len(v.pendingRemovals) > 0
 	v.closed = true
 	if v.openSegment != nil && v.openSegment.size > batchBytes {
-		v.backlogBytes += v.openSegment.seal()
+		v.backlog.add(holder{}, v.openSegment.seal())
 		v.openSegment = nil
 	}
 }
