@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"crypto/tls"
 	"errors"
@@ -42,7 +43,7 @@ func (s *comboSite) startServer(d dice, serve func(http.ResponseWriter, *http.Re
 
 // startServerOn is like startServer, but serves on listener unless that is nil.
 func (s *comboSite) startServerOn(listener net.Listener, d dice, serve func(http.ResponseWriter, *http.Request, *comboRequest)) yamlBlock {
-	versions := oneOf(d, "http/1.1", "http/1.1", "http/1.1", "h2", "h2", versionByALPN, versionByALPN)
+	versions := cmp.Or(s.originVersions, oneOf(d, "http/1.1", "http/1.1", "http/1.1", "h2", "h2", versionByALPN, versionByALPN))
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
 		if err != nil {

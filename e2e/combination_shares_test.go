@@ -168,27 +168,31 @@ func (r *comboRound) awaitLogLines(site *comboSite) {
 // pausedDownloads are requests whose origin pauses after the start of the body.
 type pausedDownloads struct {
 	started  int64
-	paused   atomic.Int64 // responses that the origin has begun
+	paused   atomic.Int64  // responses that the origin has begun
+	turns    chan struct{} // each lets one response complete
 	resumed  context.Context
 	endPause context.CancelFunc
 	visits   sync.WaitGroup
 }
 
 func newPausedDownloads(t *testing.T) *pausedDownloads {
-	p := new(pausedDownloads)
+	p := &pausedDownloads{turns: make(chan struct{}, 1000)}
 	p.resumed, p.endPause = context.WithCancel(t.Context())
 	return p
 }
 
-// respond sends the rest of the document after resume, or aborts the response if the resource permits that.
+// respond sends the rest of the document in its turn or after resume. resume aborts the response instead if the resource permits that.
 func (p *pausedDownloads) respond(w http.ResponseWriter, _ *http.Request, doc *comboDocument) {
 	const startBytes = 4 << 10
 	w.Header().Set("Content-Length", strconv.Itoa(len(doc.body)))
 	sendPart(w, doc.body[:startBytes])
 	p.paused.Add(1)
-	<-p.resumed.Done()
-	if doc.resource.mayAbort {
-		panic(http.ErrAbortHandler)
+	select {
+	case <-p.turns:
+	case <-p.resumed.Done():
+		if doc.resource.mayAbort {
+			panic(http.ErrAbortHandler)
+		}
 	}
 	io.WriteString(w, doc.body[startBytes:])
 }
@@ -224,7 +228,8 @@ func (p *pausedDownloads) resume() {
 }
 
 // runMemoryShares lets one client take its share of the memory with uploads, and then with responses that it does
-// not read. These limits have no keys, and follow the node's memory, so the round needs a control group.
+// not read. Last, a site's downloads fill their windows after their admission.
+// These limits have no keys, and follow the node's memory, so the round needs a control group.
 func runMemoryShares(t *testing.T, program string) {
 	const seed = 1 // one node, with 8 MiB of memory for the cache
 	t.Run("shares of memory", func(t *testing.T) {
@@ -235,12 +240,20 @@ func runMemoryShares(t *testing.T, program string) {
 		greedy := newApplicationSite(r, "greedy")
 		greedy.origin.add(`header_timeout: 1h, breaker: {"off": true}`)
 		greedy.probe(comboResource{path: "/page", size: 3000})
+		downloads := newPausedDownloads(t)
+		growing := newApplicationSiteOver(r, "growing", "h2")
+		growing.origin.add(`stall_timeout: 1h`)
+		growing.probe(comboResource{
+			path: "/file", size: growingBodyBytes, header: []string{"Content-Type", "video/mp4", "Cache-Control", "private"},
+			unstorable: true, respond: downloads.respond, mayAbort: true,
+		})
 		neighbour := newNeighbourSite(r)
-		r.fixedConfigSites = []*comboSite{greedy, neighbour.comboSite}
+		r.fixedConfigSites = []*comboSite{greedy, growing, neighbour.comboSite}
 		defer r.report()
 		r.nodes[0].startInCgroup(t, group, r.configuration(0, r.fixedConfigSites...))
 		r.oracle.visitors = newComboVisitors(t, r.nodes)
-		page := neighbour.findScenarios(r.probeScenarios())[0]
+		scenarios := neighbour.findScenarios(r.probeScenarios())
+		page := scenarios[0]
 		page.useHTTPS = true // as the unread responses do
 		page.await("no hit", func() bool { return page.send(guestC).isHit() })
 
@@ -258,8 +271,43 @@ func runMemoryShares(t *testing.T, program string) {
 			readers.startAndAwait(neighbour.page, withLargeHeader(memberA).withQuery("unread"))
 		}
 		readers.resume()
+		awaitEmptyLedgers(t, r.nodes[0].node)
+
+		readers = newPausedReaders(r, 1<<10)
+		defer readers.resume()
+		defer downloads.resume()
+		readers.startAndAwait(neighbour.page, memberA.withQuery("paused"))
+		scenarios[1].outgrowShare(downloads, readers)
+		neighbour.upload()
+		neighbour.visit("windows")
+		downloads.resume()
+		readers.resume()
+		if closed := metricSum(t, r.nodes[0].node, "edge_connections_shed_total"); closed > 0 {
+			t.Errorf("%v connections were closed at random, want none", closed)
+		}
 		r.checkNodes()
 	})
+}
+
+// growingBodyBytes is a little more than a window of a small node.
+const growingBodyBytes = 600 << 10
+
+// outgrowShare opens downloads that nobody reads. Only then does it let their origin fill the windows, a few at a time,
+// until the node ends a download.
+func (s *comboScenario) outgrowShare(downloads *pausedDownloads, readers *pausedReaders) {
+	const count, batch = 300, 5 // their windows need more memory than the node has
+	r := s.site.round
+	s.useHTTPS = true
+	for i := range count {
+		readers.startAndAwait(s, comboProbe{visitorIndex: i % 8}.withQuery(fmt.Sprint("file=", i)))
+	}
+	isEnded := func() bool { return metricSum(r.t, r.nodes[0].node, "edge_memory_transfers_ended_total") > 0 }
+	for sent := 0; sent < count && !isEnded(); sent += batch {
+		for range batch {
+			downloads.turns <- struct{}{}
+		}
+	}
+	eventually(r.t, "a download is ended for its share", isEnded)
 }
 
 // stallUploads starts uploads whose bodies never arrive, until their client is refused for its share.

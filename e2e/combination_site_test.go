@@ -148,6 +148,8 @@ type comboResource struct {
 
 // comboSite is one host of a generated configuration, with origins of its own.
 type comboSite struct {
+	originVersions string // of HTTP; the seed decides if it is empty
+
 	round    *comboRound
 	name     string
 	backend  backend
@@ -226,7 +228,13 @@ func newComboSite(round *comboRound, name string, on backend) *comboSite {
 
 // newApplicationSite returns a site with an application, and no resources or other settings.
 func newApplicationSite(r *comboRound, name string) *comboSite {
+	return newApplicationSiteOver(r, name, "")
+}
+
+// newApplicationSiteOver is newApplicationSite for an origin with the given versions of HTTP.
+func newApplicationSiteOver(r *comboRound, name, versions string) *comboSite {
 	s := newComboSite(r, name, onApplication)
+	s.originVersions = versions
 	s.normalisePath = pathNormalisers[0].read
 	s.origin = s.startServer(newDice(r.seed, s.name), s.serveResource)
 	s.host.add(`origin: %s`, s.addOrigin("web", s.origin))

@@ -94,7 +94,7 @@ func (x *Responder) copyCompressed(resp *http.Response, stream *compress.Stream)
 			x.Write(stream.Finish(buffer[:n]))
 			return
 		case err != nil:
-			x.AbortIncomplete()
+			x.AbortIncomplete(err)
 		case messages || resp.ContentLength < 0 || x.r.SafeClick: // a browser draws the part of a page that it has
 			x.Write(stream.Flush(buffer[:n]))
 			x.Flush()

@@ -40,7 +40,6 @@ type reply struct {
 	header  headers
 	body    string
 	chunked bool
-	http2   bool
 	trailer http.Header
 	bodyErr error // returned after the body instead of io.EOF
 	err     error // returned instead of a response
@@ -65,9 +64,6 @@ func (o *fakeOrigin) Forward(r message.OriginRequest) (*http.Response, []message
 	resp := &http.Response{
 		StatusCode: cmp.Or(reply.status, 200), Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,
 		ContentLength: -1, Body: &fakeBody{Reader: body, origin: o}, Trailer: reply.trailer,
-	}
-	if reply.http2 {
-		resp.Proto, resp.ProtoMajor, resp.ProtoMinor = "HTTP/2.0", 2, 0
 	}
 	fields := reply.header.fields()
 	if !reply.chunked {

@@ -74,7 +74,7 @@ func (x *Responder) copyUnbuffered(resp *http.Response) {
 	x.Flush()
 	if err := relay.Copy(flushWriter{x}, resp.Body); err != nil {
 		if ErrorType(err) != "" { // the origin has failed, not the client
-			x.AbortIncomplete()
+			x.AbortIncomplete(err)
 		}
 		panic(http.ErrAbortHandler)
 	}

@@ -127,7 +127,6 @@ func (x *Responder) Relay(got *Response) {
 	if x.r.Outcome.Lasting == relay.Stream {
 		relay.AllowSilence(resp.Body)
 	}
-	x.r.RelaysHTTP2 = resp.ProtoMajor == 2
 	x.setAffinityCookie(got.Response)
 	_, coded := message.Get(fields, "content-encoding")
 	coding := x.onTheFlyCoding(resp, fields)

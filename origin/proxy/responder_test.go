@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"edgecdn/internal/buffers"
+	"edgecdn/internal/share"
+	"edgecdn/internal/trace"
 	"edgecdn/request/route"
 )
 
@@ -66,10 +68,11 @@ func TestRelayToDisconnectedClient(t *testing.T) {
 	want(t, "dropped clients", f.proxy.Stats().ClientsDropped.Load(), 1)
 }
 
-func TestRelayTellsTheServerOfAWindow(t *testing.T) {
-	for _, http2 := range []bool{false, true} {
-		f := newFixture(t, route.Policy{}, map[string]reply{"main": {body: "ok", http2: http2}}, "", nil)
-		f.mustPassThrough()
-		want(t, "RelaysHTTP2", f.r.RelaysHTTP2, http2)
+func TestBodyEndedForItsShareIsNotBlamedOnTheOrigin(t *testing.T) {
+	for bodyErr, errorType := range map[error]string{share.ErrOverMemoryShare: "connection_limit_reached", io.ErrUnexpectedEOF: "http_response_incomplete"} {
+		f := newFixture(t, route.Policy{}, map[string]reply{"main": {body: "a", chunked: true, bodyErr: bodyErr}}, "", nil)
+		f.r.Trace = new(trace.Trace)
+		want(t, "aborted", f.passThrough(f.w), true)
+		want(t, "the error", f.r.Trace.Fetch().BodyError, errorType)
 	}
 }

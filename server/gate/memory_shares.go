@@ -1,8 +1,8 @@
 package gate
 
 // memory_shares.go divides the memory among clients and origins. A request counts from its admission on, because a
-// busy node measures its memory late, and cannot take a window back. The counts are estimates, so they only say
-// who holds the memory. The measurement says how much is free.
+// busy node measures its memory late. The counts are estimates, so they only say who holds the memory. The measurement
+// says how much is free. window_shares.go adds what grows later.
 
 import (
 	"math"
@@ -11,14 +11,14 @@ import (
 
 	"edgecdn/internal/machine"
 	"edgecdn/internal/share"
-	"edgecdn/request/relay"
+	"edgecdn/request/message"
 )
 
 const (
 	// What a request counts for. Like the headroom, these figures include a quarter more for garbage.
 	requestBytes   = 80 << 10 // also an event stream or a gRPC call
 	webSocketBytes = 56 << 10
-	downloadBytes  = 160 << 10 // a response with a large body, apart from its origin's window
+	downloadBytes  = 160 << 10 // a response with a large body, apart from its window
 	// smallBodyBytes is the largest body that does not count.
 	smallBodyBytes = 64 << 10
 	// A client or an origin may hold shareBytesMin however little is free. That is enough for a browser's requests.
@@ -32,17 +32,12 @@ const (
 // memoryShares records the memory that the requests of each client and origin hold.
 type memoryShares struct {
 	uploadWindow int // the most that one upload buffers
-	originWindow int // the most that one response of an HTTP/2 origin buffers
 
 	mu       sync.Mutex
 	requests share.Ledger[group]
-	// uploads has the windows of request bodies, by client only. Most never fill, so they limit only further uploads.
-	uploads share.Ledger[group]
-	// windows has the windows that requests might fill. They count only while memory is tight, and do not
-	// decide whether it is. Otherwise ordinary requests would keep it tight for ever.
-	windows share.Ledger[group]
-	// largest is the first holder that was beyond its share, for as long as it stays near that. It is otherwise zero.
-	largest  holder
+	// uploads has the windows of request bodies. Most never fill, so they limit only further uploads. They count toward
+	// an origin only over HTTP/3, where edge cannot see a window fill.
+	uploads  share.Ledger[group]
 	measured machine.Headroom
 	settled  recentMinimum // of requests.Used()
 }
@@ -65,7 +60,6 @@ func (m *recentMinimum) value() int { return min(m.current, m.previous) }
 
 func (s *memoryShares) init(memory int64, stats *share.Stats) {
 	s.uploadWindow = UploadWindow(memory)
-	s.originWindow = machine.OriginWindow(memory)
 	s.requests.Stats = stats
 	s.uploads.Stats = stats
 	s.measured.Bytes = math.MaxInt / 16 // until memory is measured; the rule multiplies it
@@ -76,15 +70,12 @@ func (s *memoryShares) setMeasurement(measured machine.Headroom) {
 	defer s.mu.Unlock()
 	s.measured = measured
 	s.settled.record(s.requests.Used(), measured.At)
-	byLargest, free := s.weigh(amountsOf(&s.requests, s.largest))
-	if byLargest == 0 || share.Allows(2*byLargest, free) {
-		s.largest = holder{}
-	}
 }
 
-// fitsUpload reports whether a client's uploads may buffer bytes more. The caller must hold s.mu.
-func (s *memoryShares) fitsUpload(client uint64, bytes int) bool {
-	return s.uploads.HeldBy(client)+bytes <= max(int(s.measured.Bytes), uploadWindowsMin*s.uploadWindow)
+// fitsUpload reports whether the uploads of a client and of an origin may buffer bytes more. The caller must hold s.mu.
+func (s *memoryShares) fitsUpload(h holder, bytes int) bool {
+	held := max(s.uploads.HeldBy(h.Client), s.uploads.HeldByGroup(h.Group))
+	return held+bytes <= max(int(s.measured.Bytes), uploadWindowsMin*s.uploadWindow)
 }
 
 // freeBytes includes what the memory cache would give back. Otherwise a share would protect a full cache
@@ -94,18 +85,11 @@ func (s *memoryShares) freeBytes() int { return int(s.measured.Bytes + s.measure
 // isPlentiful reports whether requests are known to hold less than a third of their memory. The caller must hold s.mu.
 func (s *memoryShares) isPlentiful() bool { return 2*int(s.measured.Held) < s.freeBytes() }
 
-// isTight reports whether someone holds a whole share, and not only by estimate. The caller must hold s.mu.
-func (s *memoryShares) isTight() bool { return s.largest != (holder{}) && !s.isPlentiful() }
-
 // amounts is what a client, its origin and everyone count for.
 type amounts struct{ client, origin, all int }
 
 func amountsOf(ledger *share.Ledger[group], h holder) amounts {
 	return amounts{ledger.HeldBy(h.Client), ledger.HeldByGroup(h.Group), ledger.Used()}
-}
-
-func (a amounts) plus(b amounts) amounts {
-	return amounts{a.client + b.client, a.origin + b.origin, a.all + b.all}
 }
 
 // weigh returns what a client and its origin hold, and what is free for them. held is 0 if both hold little.
@@ -117,13 +101,13 @@ func (s *memoryShares) weigh(counted amounts) (held, free int) {
 	}
 	held = counted.client + counted.origin
 	measured := int(s.measured.Held)
-	if measured > counted.all { // requests hold more than they count for, such as windows that have filled
+	if measured > counted.all { // requests hold more than they count for, such as large headers
 		return int(float64(held) * float64(measured) / float64(counted.all)), s.freeBytes()
 	}
 	// What the measurement does not show may still be taken. Estimates for others refuse nobody, so a holder answers
 	// for no more of that than it holds.
 	unmeasured := min(counted.all-measured, most)
-	if s.isPlentiful() { // windows that have stayed empty refuse nobody
+	if s.isPlentiful() { // estimates that have proved too high refuse nobody
 		recent := max(counted.all-s.settled.value(), 0)
 		unmeasured = min(unmeasured, int(s.measured.Unchecked)+recent)
 	}
@@ -157,44 +141,42 @@ func (x *Exchange) admitMemory(limits *Limits) share.Verdict {
 	return share.OverShare
 }
 
-// takeMemory counts the request, unless its body does not fit beside its client's other uploads.
+// takeMemory counts the request, unless its body does not fit beside the other uploads.
 func (x *Exchange) takeMemory(limits *Limits) (inShare, ok bool) {
 	s := &x.listener.memoryShares
 	upload := x.firstUploadBytes()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if upload > 0 {
-		if !s.fitsUpload(x.holder.Client, upload) {
+		if !s.fitsUpload(limits.checkedAs(x.uploadHolder()), upload) {
 			return false, false
 		}
-		s.uploads.Take(holder{Client: x.holder.Client}, upload)
+		s.uploads.Take(x.uploadHolder(), upload)
 		x.uploadBytes = upload
 	}
-	checked := limits.checkedAs(x.holder)
-	counted := amountsOf(&s.requests, checked)
-	inShare = s.allows(counted)
-	if !inShare && s.largest == (holder{}) {
-		s.largest = checked
-	}
-	if s.isTight() { // a burst would fill its windows before its responses are counted
-		inShare = inShare && s.allows(counted.plus(amountsOf(&s.windows, checked)))
-		x.windowBytes = downloadBytesWith(s.originWindow) - requestBytes
-		s.windows.Take(x.holder, x.windowBytes)
-	}
+	inShare = s.allows(amountsOf(&s.requests, limits.checkedAs(x.holder)))
 	x.memoryBytes = requestBytes
 	s.requests.Take(x.holder, x.memoryBytes)
 	return inShare, true
 }
 
-func downloadBytesWith(window int) int { return downloadBytes + window + window/4 }
+// uploadHolder returns who holds the request's body in memoryShares.uploads.
+func (x *Exchange) uploadHolder() holder {
+	if x.Request.Proto == message.HTTP3 {
+		return x.holder
+	}
+	return holder{Client: x.holder.Client}
+}
 
 // firstUploadBytes returns what the request's body counts for at first. Most bodies of unknown length are small,
-// so they count with a window only from growUpload on.
+// so they count with a window only from growUpload on, unless they could fill it unseen.
 func (x *Exchange) firstUploadBytes() int {
 	isSmall := x.ContentLength >= 0 && x.ContentLength <= smallBodyBytes
 	switch {
 	case !x.Request.HasBody || isSmall || x.Request.IsGRPC():
 		return 0
+	case x.ContentLength < 0 && x.Request.Proto == message.HTTP3:
+		return x.listener.memoryShares.uploadWindow
 	case x.ContentLength < 0:
 		return smallBodyBytes
 	}
@@ -210,26 +192,11 @@ func (x *Exchange) growUpload(n int) {
 	}
 }
 
-// countResponse counts the buffers of a response that begins. Only a known length says that a window will fill.
+// countResponse counts the buffers of a response that begins.
 func (x *Exchange) countResponse(framing Framing) {
-	hasWindow := x.Request.RelaysHTTP2
-	var bytes int
-	switch {
-	case x.longLived != nil && x.longLived.kind == relay.WebSocket:
-		return
-	case framing.Bodyless || (framing.Length >= 0 && framing.Length <= smallBodyBytes):
-		bytes = requestBytes
-	case hasWindow && framing.Length > 0:
-		bytes = downloadBytesWith(int(min(framing.Length, int64(x.listener.memoryShares.originWindow))))
-	case hasWindow && x.windowBytes != 0:
-		return // it was admitted with a window, and may fill that at any time
-	case x.longLived != nil:
-		bytes = requestBytes
-	default:
-		bytes = downloadBytes
-	}
-	if bytes != x.memoryBytes || x.windowBytes != 0 {
-		x.setMemoryBytes(bytes)
+	isSmall := framing.Bodyless || (framing.Length >= 0 && framing.Length <= smallBodyBytes)
+	if !isSmall && x.longLived == nil {
+		x.setMemoryBytes(downloadBytes)
 	}
 }
 
@@ -244,23 +211,19 @@ func (x *Exchange) releaseMemory() {
 	}
 }
 
-// setMemoryBytes replaces all that the request counts for, apart from its body.
+// setMemoryBytes replaces all that the request counts for, apart from its windows.
 func (x *Exchange) setMemoryBytes(bytes int) {
 	s := &x.listener.memoryShares
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.requests.Take(x.holder, bytes-x.memoryBytes)
 	x.memoryBytes = bytes
-	if x.windowBytes != 0 {
-		s.windows.Release(x.holder, x.windowBytes)
-		x.windowBytes = 0
-	}
 }
 
 func (x *Exchange) setUploadBytes(bytes int) {
 	s := &x.listener.memoryShares
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.uploads.Take(holder{Client: x.holder.Client}, bytes-x.uploadBytes)
+	s.uploads.Take(x.uploadHolder(), bytes-x.uploadBytes)
 	x.uploadBytes = bytes
 }

@@ -23,7 +23,6 @@ const memoryForRequests = 90 << 20
 func newMemoryFixture(t *testing.T, severalOrigins bool) *memoryFixture {
 	f := &memoryFixture{shareFixture: newShareFixture(t, severalOrigins)}
 	f.SetLimits(Limits{Handlers: 100_000, Lasting: 100_000, SeveralOrigins: severalOrigins})
-	f.memoryShares.originWindow = 512 << 10
 	f.measureHeld(0)
 	return f
 }
@@ -40,14 +39,12 @@ func (f *memoryFixture) newVisitor() netip.AddrPort {
 
 // heldResponse is a response that has begun, and stays open.
 type heldResponse struct {
-	length    int // 0 if unknown
-	fromHTTP2 bool
-	kind      relay.Kind
+	length int // 0 if unknown
+	kind   relay.Kind
 }
 
 func (h heldResponse) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	req := message.FromContext(r.Context())
-	req.RelaysHTTP2 = h.fromHTTP2
 	if h.kind != 0 {
 		req.Server.BeginLasting(h.kind)
 	}
@@ -84,14 +81,12 @@ func TestOneClientOrOriginLeavesMemoryForOthers(t *testing.T) {
 		response heldResponse
 		kibEach  int
 	}{
-		{"WebSockets", heldResponse{kind: relay.WebSocket, fromHTTP2: true}, 56},
+		{"WebSockets", heldResponse{kind: relay.WebSocket}, 56},
 		{"event streams", heldResponse{kind: relay.Events}, 80},
-		{"gRPC calls", heldResponse{kind: relay.GRPC, fromHTTP2: true}, 80},
-		{"small responses", heldResponse{length: smallBodyBytes, fromHTTP2: true}, 80},
+		{"gRPC calls", heldResponse{kind: relay.GRPC}, 80},
+		{"small responses", heldResponse{length: smallBodyBytes}, 80},
 		{"downloads", heldResponse{length: 20 << 20}, 160},
-		{"downloads of unknown length", heldResponse{fromHTTP2: true}, 160},
-		{"downloads within a window", heldResponse{length: 256 << 10, fromHTTP2: true}, 480},
-		{"downloads with a window", heldResponse{length: 20 << 20, fromHTTP2: true}, 800},
+		{"downloads of unknown length", heldResponse{}, 160},
 	}
 	holders := []struct {
 		name                      string
@@ -137,7 +132,7 @@ func TestOnlyOriginKeepsAllMemory(t *testing.T) {
 	}
 }
 
-// For example, event streams whose windows have filled.
+// For example, requests with large headers.
 func TestShareFollowsAMeasurementAboveTheCounts(t *testing.T) {
 	f := newMemoryFixture(t, false)
 	if got := f.fill("a.test", sameClient, heldResponse{kind: relay.Events}, 512<<10); got != 160 {
@@ -147,50 +142,10 @@ func TestShareFollowsAMeasurementAboveTheCounts(t *testing.T) {
 
 func TestEstimatesForOneOriginRefuseNoOther(t *testing.T) {
 	f := newMemoryFixture(t, true)
-	download := heldResponse{length: 20 << 20, fromHTTP2: true}
-	f.fill("a.test", f.newVisitor, download, 0) // no window fills
-	if got := f.fill("b.test", f.newVisitor, download, 0); got < 100 {
-		t.Errorf("got %d downloads, want the 100 that fit in what was measured", got)
-	}
-}
-
-// Otherwise the memory that a share keeps free would let in a burst that a node with low memory refuses.
-func TestBurstBesideAWholeShareCountsWithWindows(t *testing.T) {
-	for _, tt := range []struct {
-		name     string
-		response *heldResponse
-		want     int
-	}{
-		{"requests that wait", nil, 21},
-		{"event streams of an HTTP/2 origin", &heldResponse{kind: relay.Events, fromHTTP2: true}, 21},
-		{"event streams of an HTTP/1.1 origin", &heldResponse{kind: relay.Events}, 50},
-	} {
-		f := newMemoryFixture(t, true)
-		f.fill("a.test", sameClient, heldResponse{kind: relay.Events}, requestBytes) // leaves 18 MiB
-		for range 50 {
-			if tt.response == nil {
-				f.send(http.MethodGet, "b.test", "/", f.newVisitor())
-			} else {
-				f.hold("b.test", f.newVisitor(), *tt.response)
-			}
-		}
-		if got := 51 - int(f.stats.MemoryShares.Refused.Load()); got != tt.want {
-			t.Errorf("%s: got %d of 50, want %d", tt.name, got, tt.want)
-		}
-	}
-}
-
-func TestRequestsCountAsUsualOnceAWholeShareIsReleased(t *testing.T) {
-	f := newMemoryFixture(t, true)
-	f.fill("a.test", sameClient, heldResponse{kind: relay.Events}, requestBytes)
-	half := len(f.open) / 2
-	for _, x := range f.open[half:] {
-		x.End()
-	}
-	f.open = f.open[:half]
-	f.measureHeld(half * requestBytes)
-	if x := f.send(http.MethodGet, "b.test", "/", f.newVisitor()); x.memoryBytes+x.windowBytes != requestBytes {
-		t.Errorf("a request counts with %d bytes, want %d", x.memoryBytes+x.windowBytes, requestBytes)
+	download := heldResponse{length: 20 << 20}
+	f.fill("a.test", f.newVisitor, download, 0) // no measurement shows them
+	if got := f.fill("b.test", f.newVisitor, download, 0); got < 300 {
+		t.Errorf("got %d downloads, want the 300 that fit in what was measured", got)
 	}
 }
 
@@ -204,37 +159,11 @@ func (f *memoryFixture) countWaiting(host string, requests int) (admitted int) {
 	return admitted
 }
 
-// The requests that came meanwhile must not keep their origin at its share with windows that they only might fill.
-func TestOriginRecoversOnceAWholeShareIsReleased(t *testing.T) {
+func TestAnotherOriginHasTheRestBesideAWholeShare(t *testing.T) {
 	f := newMemoryFixture(t, true)
-	f.fill("a.test", sameClient, heldResponse{kind: relay.Events}, requestBytes)
-	streams := f.open
-	f.open = nil
-	for _, x := range streams { // visitors take the place of the client's streams
-		x.End()
-		if f.send(http.MethodGet, "a.test", "/", f.newVisitor()) == nil || len(f.open) > 150 {
-			f.open[len(f.open)-1].End()
-			f.open = f.open[:len(f.open)-1]
-		}
-		f.measureHeld(f.memoryShares.requests.Used())
-	}
-	if got := f.countWaiting("a.test", 150); got != 150 {
-		t.Errorf("got %d more requests, want 150", got)
-	}
-	for _, x := range f.open {
-		x.End()
-	}
-	f.open = nil
-	if s := &f.memoryShares; s.requests.Used() != 0 || s.windows.Used() != 0 {
-		t.Errorf("%d and %d bytes still count, want none", s.requests.Used(), s.windows.Used())
-	}
-}
-
-func TestEstimatesAloneMakeNoOtherRequestCountWithAWindow(t *testing.T) {
-	f := newMemoryFixture(t, true)
-	f.fill("a.test", sameClient, heldResponse{length: 20 << 20, fromHTTP2: true}, 0) // no window fills
-	if got := f.countWaiting("b.test", 300); got != 300 {
-		t.Errorf("got %d waiting requests, want 300", got)
+	f.fill("a.test", sameClient, heldResponse{kind: relay.Events}, requestBytes) // leaves 18 MiB
+	if got := f.countWaiting("b.test", 60); got != 60 {
+		t.Errorf("got %d waiting requests, want 60", got)
 	}
 }
 
@@ -251,23 +180,22 @@ func TestShareIncludesWhatTheCacheGivesBack(t *testing.T) {
 	}
 }
 
-// The window of a download stays empty if its origin is slower than its client.
-func TestWindowsThatStayEmptyRefuseNobody(t *testing.T) {
-	download := heldResponse{length: 20 << 20, fromHTTP2: true}
+func TestEstimatesThatProveTooHighRefuseNobody(t *testing.T) {
+	download := heldResponse{length: 20 << 20}
 	for _, tt := range []struct {
 		name            string
 		held, unchecked int64
 		want            int
 	}{
-		{"little was allocated", 0, 0, 300},
-		{"no collection has shown what was allocated", 0, memoryForRequests, 103},
-		{"a third of the memory is held", memoryForRequests / 3, 0, 103},
+		{"little was allocated", 0, 0, 1500},
+		{"no collection has shown what was allocated", 0, memoryForRequests, 512},
+		{"a third of the memory is held", memoryForRequests / 3, 0, 512},
 	} {
 		f := newMemoryFixture(t, true)
 		now := time.Now()
 		admitted := 0
-		for range 300 { // five a second
-			now = now.Add(200 * time.Millisecond)
+		for range 1500 { // 25 a second
+			now = now.Add(40 * time.Millisecond)
 			f.SetMemoryHeadroom(machine.Headroom{At: now, Bytes: memoryForRequests - tt.held, Held: tt.held, Unchecked: tt.unchecked})
 			if f.hold("a.test", f.newVisitor(), download) {
 				admitted++

@@ -62,7 +62,11 @@ func sameClient() netip.AddrPort { return netip.MustParseAddrPort("192.0.2.1:100
 
 // begin begins a request that stays open.
 func (f *shareFixture) begin(method, host, target string, client netip.AddrPort) *Exchange {
-	x := f.Begin(message.HTTP1)
+	return f.beginOver(message.HTTP1, method, host, target, client)
+}
+
+func (f *shareFixture) beginOver(proto message.Proto, method, host, target string, client netip.AddrPort) *Exchange {
+	x := f.Begin(proto)
 	f.open = append(f.open, x)
 	x.Request.Method = method
 	x.Request.Authority = host

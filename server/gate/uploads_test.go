@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"edgecdn/internal/machine"
+	"edgecdn/request/message"
 )
 
 // uploadFixture returns a gate whose only measurement has left room for this many windows.
@@ -85,6 +86,32 @@ func TestUploadCountsWithWhatItCanBuffer(t *testing.T) {
 				t.Errorf("got %d uploads, want %d", got, tt.want)
 			}
 		})
+	}
+}
+
+// edge cannot see a window of HTTP/3 fill, so such uploads count toward their origin from the start.
+func TestOneOriginsUploadsOverHTTP3FitInTheHeadroom(t *testing.T) {
+	for _, tt := range []struct {
+		proto  message.Proto
+		length int64
+		want   int
+	}{{message.HTTP3, 20 << 20, 40}, {message.HTTP3, -1, 40}, {message.HTTP3, smallBodyBytes, 60}, {message.HTTP2, 20 << 20, 60}} {
+		f := uploadFixture(t, 40)
+		upload := func(host string) bool {
+			x := f.beginOver(tt.proto, http.MethodPost, host, "/", f.newClient())
+			x.Request.HasBody = true
+			x.ContentLength = tt.length
+			return x.Decide() == Handle
+		}
+		got := 0
+		for range 60 {
+			if upload("a.test") {
+				got++
+			}
+		}
+		if got != tt.want || !upload("b.test") {
+			t.Errorf("%+v: got %d uploads, want also one to another origin", tt, got)
+		}
 	}
 }
 

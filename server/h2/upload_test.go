@@ -3,10 +3,12 @@ package h2
 import (
 	"io"
 	"net/http"
+	"slices"
 	"testing"
 
 	"golang.org/x/net/http2"
 
+	"edgecdn/internal/machine"
 	"edgecdn/server/gate"
 )
 
@@ -48,4 +50,43 @@ func TestUploadWindow(t *testing.T) {
 			t.Errorf("%v: the client may send %d bytes, want about %d", test.header, left, test.window)
 		}
 	}
+}
+
+// Only a stream whose unread body grows beyond the share is reset, and its connection stays usable.
+func TestUploadThatOutgrowsItsShareIsReset(t *testing.T) {
+	const connections, streamsEach = 4, 3 // together they count for 18 MiB
+	ended := make(chan struct{}, connections*streamsEach)
+	e := start(t, setup{inMemory: true, handler: func(_ http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodPost {
+			<-r.Context().Done()
+			ended <- struct{}{}
+		}
+	}})
+	e.gate.SetMemoryHeadroom(machine.Headroom{Bytes: 14 << 20})
+	var reset []uint32
+	var w *rawConn
+	for range connections {
+		w = e.dial(t)
+		for id := uint32(1); id < 2*streamsEach; id += 2 {
+			w.post(id, "/", "content-length", "20000000")
+			for range streamWindow / frameBytesMax {
+				rawFrame(http2.FrameData, 0, id, make([]byte, frameBytesMax)...)(w)
+			}
+		}
+		rawFrame(http2.FramePing, 0, 0, make([]byte, 8)...)(w)
+		readUntil(w, func(f http2.Frame) bool {
+			if rst, ok := f.(*http2.RSTStreamFrame); ok && rst.ErrCode == http2.ErrCodeEnhanceYourCalm {
+				reset = append(reset, rst.StreamID)
+			}
+			return f.Header().Type == http2.FramePing
+		})
+	}
+	if want := []uint32{5, 1, 3, 5}; !slices.Equal(reset, want) || e.gate.Stats().WindowsEnded.Load() != uint64(len(want)) {
+		t.Fatalf("got resets of the streams %v and %d ended transfers, want %v", reset, e.gate.Stats().WindowsEnded.Load(), want)
+	}
+	for range reset {
+		<-ended
+	}
+	w.get(7, "/")
+	readUntil(w, func(f *http2.HeadersFrame) bool { return f.StreamID == 7 })
 }
