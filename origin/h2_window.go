@@ -154,7 +154,7 @@ func (x *h2Stream) fillWindow(bytes int) {
 	x.window.Close()
 	x.cancel(&Error{Kind: KindConnectionLimit, Err: share.ErrOverMemoryShare})
 	if x.body != nil {
-		go x.body.Close() // it waits for the connection's reader, which is this goroutine
+		go x.closeResponseBody() // it waits for the connection's reader, which is this goroutine
 	}
 }
 

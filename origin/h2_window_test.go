@@ -190,3 +190,54 @@ func TestResponseThatOutgrowsItsShareEndsAlone(t *testing.T) {
 	f.open(3, 0) // the breaker is closed
 	want(t, "requests", f.requests.Load(), 3)
 }
+
+// net/http returns the unread bytes to the connection's window on every Close, and panics once that window is too large.
+func TestEndedResponseReturnsItsBytesToTheConnectionOnce(t *testing.T) {
+	const frameBytes, frames = 16 << 10, 8
+	headerHandled := make(chan struct{})
+	returned := make(chan int, 2) // the sum of the window updates for the body: after the first, and at the next request
+	cfg := rawOrigin(t, func(_ int, conn net.Conn, r *bufio.Reader) {
+		defer conn.Close()
+		_, _ = r.Discard(len(http2.ClientPreface)) // if this or a write fails, so does ReadFrame
+		framer := http2.NewFramer(conn, r)
+		_ = framer.WriteSettings()
+		updated := 0
+		for {
+			frame, err := framer.ReadFrame()
+			if err != nil {
+				return
+			}
+			id := frame.Header().StreamID
+			switch frame := frame.(type) {
+			case *http2.HeadersFrame:
+				const status200 = 0x88
+				_ = framer.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: []byte{status200}, EndHeaders: true, EndStream: id > 1})
+				if id > 1 {
+					returned <- updated
+					continue
+				}
+				<-headerHandled
+				updated = 0
+				for range frames {
+					_ = framer.WriteData(id, false, make([]byte, frameBytes))
+				}
+			case *http2.WindowUpdateFrame:
+				if id == 0 && updated == 0 && frame.Increment <= frames*frameBytes {
+					returned <- int(frame.Increment)
+				}
+				updated += int(frame.Increment)
+			}
+		}
+	})
+	cfg.Protocol, cfg.Connections = protocolH2, 1
+	f := &windowFixture{fixture: newFixture(t, cfg)}
+	f.CountWindowsIn(&windowMemory{held: map[uint64]int{}})
+	body := f.open(1, 0)
+	close(headerHandled)
+	receive(t, "the dropped bytes", returned)
+	body.Close()
+	f.open(1, 0)
+	if got := receive(t, "the next request", returned); got > frames*frameBytes {
+		t.Errorf("the connection's window grew by %d bytes, but only %d were sent", got, frames*frameBytes)
+	}
+}
