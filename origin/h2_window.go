@@ -68,8 +68,8 @@ type windowConn struct {
 	received frameScanner
 
 	// net/http holds its write lock while these are used.
-	sent          frameScanner
-	lastHeadersID uint32
+	sent        frameScanner
+	nextRequest *h2Stream // whose header is about to be written, or nil
 
 	mu      sync.Mutex // taken after h2Stream.mu
 	streams map[uint32]*h2Stream
@@ -99,8 +99,9 @@ func (c *windowConn) countReceived(frameType byte, streamID uint32, bytes int) {
 
 func (c *windowConn) Write(p []byte) (int, error) {
 	c.sent.scan(p, func(frameType byte, streamID uint32, _ int) {
-		if frameType == h2TypeHeaders {
-			c.lastHeadersID = streamID
+		if frameType == h2TypeHeaders && c.nextRequest != nil {
+			c.nextRequest.followStream(c, streamID)
+			c.nextRequest = nil
 		}
 	})
 	return c.Conn.Write(p)
@@ -131,15 +132,19 @@ func (w *responseWindow) leaveConn() {
 	}
 }
 
-// followStream is net/http's WroteHeaders hook. net/http calls it before another request can write its header.
-func (x *h2Stream) followStream(conn *windowConn) {
+// claimNextStream is net/http's WroteHeaderField hook. net/http holds its write lock from this call until the header is
+// written. The WroteHeaders hook would be too late, because the response can arrive before that hook runs.
+func (x *h2Stream) claimNextStream(string, []string) { x.conn.frames.nextRequest = x }
+
+// followStream makes the data that arrives on a stream count for x.
+func (x *h2Stream) followStream(conn *windowConn, streamID uint32) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.window.leaveConn() // if the request was sent before
 	if !x.ended {
 		x.window.conn = conn
-		x.window.streamID = conn.lastHeadersID
-		conn.setStream(conn.lastHeadersID, x)
+		x.window.streamID = streamID
+		conn.setStream(streamID, x)
 	}
 }
 

@@ -241,3 +241,32 @@ func TestEndedResponseReturnsItsBytesToTheConnectionOnce(t *testing.T) {
 		t.Errorf("the connection's window grew by %d bytes, but only %d were sent", got, frames*frameBytes)
 	}
 }
+
+// lateWriteConn discards what is written, and calls afterWrite before Write returns.
+type lateWriteConn struct {
+	net.Conn
+	afterWrite func()
+}
+
+func (c lateWriteConn) Write(p []byte) (int, error) {
+	c.afterWrite()
+	return len(p), nil
+}
+
+// On a busy node, a whole window can arrive before the goroutine that has written the request runs again.
+func TestResponseCountsBeforeItsRequestsWriteReturns(t *testing.T) {
+	const responseBytes = 128 << 10
+	memory := &windowMemory{limit: responseBytes, held: map[uint64]int{}}
+	x := &h2Stream{conn: &h2Conn{}}
+	x.window.Window = share.Window{Memory: memory, Holder: share.Holder[string]{Client: 1, Group: "o"}}
+	x.conn.frames = newWindowConn(lateWriteConn{afterWrite: func() { x.conn.frames.countReceived(h2TypeData, 7, responseBytes) }})
+	wire := bytes.NewBufferString(http2.ClientPreface)
+	if err := http2.NewFramer(wire, nil).WriteHeaders(http2.HeadersFrameParam{StreamID: 7, BlockFragment: []byte{0x82}}); err != nil {
+		t.Fatal(err)
+	}
+	x.claimNextStream(":method", nil)
+	if _, err := wire.WriteTo(x.conn.frames); err != nil {
+		t.Fatal(err)
+	}
+	want(t, "the bytes that count", memory.held[1], responseBytes)
+}
