@@ -72,6 +72,14 @@ func (s *memoryShares) setMeasurement(measured machine.Headroom) {
 	s.settled.record(s.requests.Used(), measured.At)
 }
 
+// RequestBytes returns what the open requests count for, with their windows.
+func (g *Gate) RequestBytes() int64 {
+	s := &g.memoryShares
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return int64(s.requests.Used())
+}
+
 // fitsUpload reports whether the uploads of a client and of an origin may buffer bytes more. The caller must hold s.mu.
 func (s *memoryShares) fitsUpload(h holder, bytes int) bool {
 	held := max(s.uploads.HeldBy(h.Client), s.uploads.HeldByGroup(h.Group))

@@ -64,7 +64,10 @@ func TestWindowsGrowOnlyWithinAShare(t *testing.T) {
 func TestFullWindowsRefuseFurtherRequests(t *testing.T) {
 	f := newMemoryFixture(t, true)
 	f.countWaiting("a.test", minAdmittedCount)
-	f.fillWindows("a", 0)
+	filled := f.fillWindows("a", 0)
+	if got, want := f.RequestBytes(), int64(minAdmittedCount*requestBytes+filled*windowCount(testWindowBytes)); got != want {
+		t.Errorf("the requests count for %d bytes, want %d", got, want)
+	}
 	if f.send(http.MethodGet, "a.test", "/", f.newVisitor()) != nil {
 		t.Error("the origin got another request, want 503")
 	}
