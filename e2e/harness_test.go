@@ -96,15 +96,19 @@ func eventually(t *testing.T, what string, ok func() bool) {
 	eventuallyWithin(t, waitTimeout, what, ok)
 }
 
-// eventuallyWithin polls until ok returns true, and fails the test after d.
+// eventuallyWithin polls until ok returns true, and fails the test after d. A long wait polls less often, because a
+// poll may cost a handshake, a page of metrics or a process.
 func eventuallyWithin(t *testing.T, d time.Duration, what string, ok func() bool) {
 	t.Helper()
-	deadline := time.After(d)
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for !ok() {
+	const intervalMin, intervalMax = 20 * time.Millisecond, 200 * time.Millisecond
+	began, deadline := time.Now(), time.After(d)
+	for {
+		next := time.After(min(max(time.Since(began)/20, intervalMin), intervalMax))
+		if ok() {
+			return
+		}
 		select {
-		case <-tick.C:
+		case <-next:
 		case <-deadline:
 			t.Fatalf("not within %v: %s", d, what)
 		}
