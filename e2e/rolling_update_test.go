@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 	"syscall"
 	"testing"
@@ -61,7 +62,8 @@ func TestRollingUpdateKeepsTheCache(t *testing.T) {
 			c.awaitFetchesPerURL(t, 1)
 		}
 		if got := fetches(n); got > 1 {
-			t.Errorf("the return of %s cost the origin %d requests, want at most the purged page", n.name, got)
+			repeated := slices.DeleteFunc(slices.Clone(pages), func(page string) bool { return c.fetches.get(page).Load() == 1 })
+			t.Errorf("the return of %s cost the origin %d requests, want at most the purged page; fetched again so far: %q", n.name, got, repeated)
 		}
 		c.awaitFetchesPerURL(t, 1)
 	}
