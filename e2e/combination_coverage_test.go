@@ -62,8 +62,8 @@ var comboOutcomes = func() map[string]func(*comboVisit, *comboResponse) bool {
 	return all
 }()
 
-// comboShares are exercised by the last rounds, which only TestCombinations has. The shares of memory are not listed,
-// because their round may be skipped.
+// comboShares are exercised by the last rounds, which only TestCombinations has. The shares of memory and of the backlog
+// are not listed, because their rounds may be skipped.
 var comboShares = []string{
 	"share of handlers", "share of spare handlers", "share of the access log", "share of write_buffers",
 }

@@ -48,6 +48,7 @@ func TestCombinations(t *testing.T) {
 	runFullDisk(t, program)
 	runSpareHandlers(t, program, coverage)
 	runDiskShares(t, program, coverage)
+	runFrozenDisk(t, program)
 	runMemoryShares(t, program)
 	runFullUplink(t, program)
 	if !t.Failed() {
