@@ -374,7 +374,7 @@ func (v *comboVisit) checkStatus(got *comboResponse) string {
 		return got.abortErr.Error()
 	case v.header.Get(outageHeader) != "" && !got.successful():
 	case v.isOverloaded(got) && v.authorised():
-	case v.isRefusedPrefetch(got):
+	case v.isRefusedPrefetch(got), v.isRefusedForMemory(got):
 	case v.resource.status != 0 && v.resource.status == got.StatusCode:
 	case got.StatusCode >= 500, v.resourceExists() && v.authorised() != got.successful(), !v.authorised() && !v.mayFail && got.StatusCode < 400:
 		return fmt.Sprintf("status %d, authorised: %t", got.StatusCode, v.authorised())

@@ -28,7 +28,7 @@ const diskBodyBytes = 1_100_000
 // and personal.
 type neighbourSite struct {
 	*comboSite
-	page, file, form, open *comboScenario // set by findScenarios
+	page, photo, file, form, open *comboScenario // set by findScenarios
 }
 
 func newNeighbourSite(r *comboRound) *neighbourSite {
@@ -37,6 +37,7 @@ func newNeighbourSite(r *comboRound) *neighbourSite {
 	s.host.add("%s", s.accessCheckSettings("signed"))
 	personal := []string{"Vary", "X-Visitor"}
 	s.probe(comboResource{path: "/page", size: 3000, header: personal, reads: readsHeader("X-Visitor")})
+	s.probe(comboResource{path: "/photo", size: 50_000, header: personal, reads: readsHeader("X-Visitor")})
 	s.probe(comboResource{path: "/file", size: diskBodyBytes, header: personal, reads: readsHeader("X-Visitor")})
 	s.probe(comboResource{path: "/form", unstorable: true, reads: readsHeader("X-Visitor")})
 	s.configurePath(false, "/open", `access: {public: true}`)
@@ -48,9 +49,10 @@ func newNeighbourSite(r *comboRound) *neighbourSite {
 func (n *neighbourSite) findScenarios(all []*comboScenario) []*comboScenario {
 	others := len(all) - len(n.resources)
 	n.page = all[others]
-	n.file = all[others+1]
-	n.form = all[others+2]
-	n.open = all[others+3]
+	n.photo = all[others+1]
+	n.file = all[others+2]
+	n.form = all[others+3]
+	n.open = all[others+4]
 	return all[:others]
 }
 
@@ -227,8 +229,8 @@ func (p *pausedDownloads) resume() {
 	p.visits.Wait()
 }
 
-// runMemoryShares lets one client take its share of the memory with uploads, and then with responses that it does
-// not read. Last, a site's downloads fill their windows after their admission.
+// runMemoryShares first overruns the reserve. One client then takes its share of the memory with uploads, and with
+// responses that it does not read. Last, a site's downloads fill their windows after their admission.
 // These limits have no keys, and follow the node's memory, so the round needs a control group.
 func runMemoryShares(t *testing.T, program string) {
 	const seed = 1 // one node, with 8 MiB of memory for the cache
@@ -256,6 +258,9 @@ func runMemoryShares(t *testing.T, program string) {
 		page := scenarios[0]
 		page.useHTTPS = true // as the unread responses do
 		page.await("no hit", func() bool { return page.send(guestC).isHit() })
+
+		scenarios[1].endTransfersBeyondReserve(group, downloads, neighbour.visitWhileMemoryIsLow)
+		awaitEmptyLedgers(t, r.nodes[0].node)
 
 		endUploads := page.stallUploads()
 		neighbour.upload()
@@ -301,7 +306,9 @@ func (s *comboScenario) outgrowShare(downloads *pausedDownloads, readers *paused
 	for i := range count {
 		readers.startAndAwait(s, comboProbe{visitorIndex: i % 8}.withQuery(fmt.Sprint("file=", i)))
 	}
-	isEnded := func() bool { return metricSum(r.t, r.nodes[0].node, "edge_memory_transfers_ended_total") > 0 }
+	ended := func() float64 { return metricSum(r.t, r.nodes[0].node, "edge_memory_transfers_ended_total") }
+	before := ended()
+	isEnded := func() bool { return ended() > before }
 	for sent := 0; sent < count && !isEnded(); sent += batch {
 		for range batch {
 			downloads.turns <- struct{}{}

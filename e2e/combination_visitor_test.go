@@ -92,6 +92,7 @@ type comboVisit struct {
 	mustBeRefused        bool         // the request must be refused, whatever the visitor's rights
 	mustBePrivate        bool         // the response must forbid sharing
 	beforeOriginResponse func()       // called by the origin before it responds
+	memoryIsLow          bool         // so the request may get 503
 	cancelsEarly         bool         // cancels the request while the origin works on it
 	bodyWithoutLength    bool         // sends the body without a length
 	token                string       // the folder token that precedes the path

@@ -15,4 +15,6 @@ type Headroom struct {
 	Held int64
 	// Unchecked is the most that they may hold besides. Only the next garbage collection will show.
 	Unchecked int64
+	// Collections is the number of garbage collections that have ended.
+	Collections int64
 }

@@ -38,6 +38,7 @@ type memoryShares struct {
 	// uploads has the windows of request bodies. Most never fill, so they limit only further uploads. They count toward
 	// an origin only over HTTP/3, where edge cannot see a window fill.
 	uploads  share.Ledger[group]
+	floor    reserveFloor
 	measured machine.Headroom
 	settled  recentMinimum // of requests.Used()
 }
@@ -63,6 +64,7 @@ func (s *memoryShares) init(memory int64, stats *share.Stats) {
 	s.requests.Stats = stats
 	s.uploads.Stats = stats
 	s.measured.Bytes = math.MaxInt / 16 // until memory is measured; the rule multiplies it
+	s.floor.init(stats)
 }
 
 func (s *memoryShares) setMeasurement(measured machine.Headroom) {
@@ -139,7 +141,7 @@ func (x *Exchange) admitMemory(limits *Limits) share.Verdict {
 	isLow := g.LacksMemory()
 	x.overMemoryShare = !inShare && !isLow && g.Inflight() > minAdmittedCount
 	needsReserve := (isLow || x.overMemoryShare) && !req.Route.IsPurge(req.Method)
-	if !needsReserve || x.enterReserve() {
+	if !needsReserve || x.enterReserve() || (isLow && x.enterFloor(x.floorHandlerBytes())) {
 		return share.Allowed
 	}
 	x.releaseMemory()
@@ -210,6 +212,7 @@ func (x *Exchange) countResponse(framing Framing) {
 
 func (x *Exchange) releaseMemory() {
 	x.leaveReserve()
+	x.leaveFloor()
 	x.uploadBytesRead = 0
 	if x.uploadBytes != 0 {
 		x.setUploadBytes(0)

@@ -1,0 +1,77 @@
+package e2e
+
+// The part of the round "shares of memory" in which the measured memory is beyond the reserve.
+
+import (
+	"fmt"
+	"net/http"
+	"os/exec"
+	"strings"
+	"sync"
+	"testing"
+)
+
+// overrunBytes is how far memory is taken beyond the headroom. It is far more than the reserve of a nearly idle node,
+// and far less than what lies between the headroom and the control group's limit.
+const overrunBytes = 24 << 20
+
+// endTransfersBeyondReserve opens downloads that nobody reads, and lets another process take more than the headroom and
+// the reserve. It then fills the downloads' windows, so that the node ends them, and calls visit meanwhile.
+// Only the floor can admit those visits.
+func (s *comboScenario) endTransfersBeyondReserve(group string, downloads *pausedDownloads, visit func()) {
+	const count, batch = 120, 10
+	r := s.site.round
+	metric := func(name string) float64 { return metricSum(r.t, r.nodes[0].node, name) }
+	readers := newPausedReaders(r, 1<<10)
+	defer readers.resume()
+	s.useHTTPS = true
+	for i := range count {
+		readers.startAndAwait(s, guestC.withQuery(fmt.Sprint("ended=", i)))
+	}
+	available := metric("edge_memory_available_bytes")
+	release := occupyMemory(r.t, group, int(available)+overrunBytes)
+	eventually(r.t, "memory is low", func() bool { return metric("edge_memory_available_bytes") <= 0 })
+	for range count / batch {
+		for range batch {
+			downloads.turns <- struct{}{}
+		}
+		visit()
+	}
+	eventually(r.t, "a request has been admitted to the floor", func() bool {
+		visit()
+		return metric("edge_memory_reserve_admitted_total") > 0
+	})
+	release()
+	eventually(r.t, "memory has recovered", func() bool { return metric("edge_memory_available_bytes") > available/2 })
+}
+
+// occupyMemory starts a process that holds this much memory in a control group.
+func occupyMemory(t *testing.T, group string, bytes int) (release func()) {
+	dd := exec.Command("sh", "-c", `echo $$ >"$0/cgroup.procs" && exec dd if=/dev/zero count=1 "$1"`, group, fmt.Sprint("bs=", bytes))
+	output := must(dd.StdoutPipe())
+	noError(t, dd.Start())
+	release = sync.OnceFunc(func() {
+		_ = dd.Process.Kill()
+		_ = dd.Wait() // it reports the signal
+	})
+	t.Cleanup(release)
+	must(output.Read(make([]byte, 1))) // dd has filled its buffer, and waits for the pipe
+	return release
+}
+
+// visitWhileMemoryIsLow is like visit, but each request may be refused. The floor comes and goes with the collections.
+func (n *neighbourSite) visitWhileMemoryIsLow() {
+	mayBeRefused := func(v *comboVisit) { v.memoryIsLow = true }
+	for _, protocol := range comboProtocols {
+		for _, p := range []comboProbe{memberA, memberB, guestC} {
+			p = p.withProtocol(protocol).withEdit(mayBeRefused)
+			n.photo.send(p)
+			n.form.send(p.withMethod(http.MethodPost, "a"))
+		}
+	}
+}
+
+// isRefusedForMemory reports whether the node has refused a request that may be refused.
+func (v *comboVisit) isRefusedForMemory(got *comboResponse) bool {
+	return v.memoryIsLow && got.StatusCode == http.StatusServiceUnavailable && strings.Contains(got.body, "low on memory")
+}
