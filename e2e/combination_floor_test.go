@@ -26,7 +26,7 @@ func (s *comboScenario) endTransfersBeyondReserve(group string, downloads *pause
 	defer readers.resume()
 	s.useHTTPS = true
 	for i := range count {
-		readers.startAndAwait(s, guestC.withQuery(fmt.Sprint("ended=", i)))
+		readers.startAndAwait(s, visitorWithoutLogin.withQuery(fmt.Sprint("ended=", i)))
 	}
 	available := metric("edge_memory_available_bytes")
 	release := occupyMemory(r.t, group, int(available)+overrunBytes)

@@ -304,7 +304,8 @@ func (s *comboScenario) outgrowShare(downloads *pausedDownloads, readers *paused
 	r := s.site.round
 	s.useHTTPS = true
 	for i := range count {
-		readers.startAndAwait(s, comboProbe{visitorIndex: i % 8}.withQuery(fmt.Sprint("file=", i)))
+		// The first three visitors are the neighbour's. As a part of the flood, their uploads could be ended too.
+		readers.startAndAwait(s, comboProbe{visitorIndex: 3 + i%5}.withQuery(fmt.Sprint("file=", i)))
 	}
 	ended := func() float64 { return metricSum(r.t, r.nodes[0].node, "edge_memory_transfers_ended_total") }
 	before := ended()
