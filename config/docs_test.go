@@ -14,6 +14,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
+	"edgecdn/internal/testlevel"
 	"edgecdn/internal/unit"
 	"edgecdn/request/route"
 )
@@ -308,6 +309,7 @@ func isBelow(path, block string) bool {
 
 // The reference has a row for each key.
 func TestReferenceIsFresh(t *testing.T) {
+	testlevel.SkipRace(t)
 	text, err := os.ReadFile(referenceFile)
 	if err != nil {
 		t.Fatal(err)

@@ -12,6 +12,7 @@ import (
 	"time"
 	"unicode/utf16"
 
+	"edgecdn/internal/testlevel"
 	"edgecdn/internal/unit"
 )
 
@@ -36,6 +37,7 @@ func effectiveYAML(t *testing.T, text, env string) string {
 
 // Encoding, line endings, comments and blank lines do not change the result.
 func TestEncodingAndLayoutDoNotMatter(t *testing.T) {
+	testlevel.SkipRace(t)
 	text, err := os.ReadFile("testdata/every-key.yaml")
 	if err != nil {
 		t.Fatal(err)
@@ -193,6 +195,7 @@ func TestWarnings(t *testing.T) {
 
 // An explicit 0 is kept, rejected or warned about. It never silently becomes the default.
 func TestZeros(t *testing.T) {
+	testlevel.SkipRace(t)
 	text, err := os.ReadFile("testdata/every-key.yaml")
 	if err != nil {
 		t.Fatal(err)

@@ -19,6 +19,7 @@ import (
 	"go.yaml.in/yaml/v4"
 	"golang.org/x/tools/txtar"
 
+	"edgecdn/internal/testlevel"
 	"edgecdn/internal/unit"
 )
 
@@ -265,6 +266,7 @@ hosts: [{names: ["*"], origin: web}]`)
 
 // Both the schema and Parse reject structural mistakes.
 func TestSchemaRefusesWhatParseRefuses(t *testing.T) {
+	testlevel.SkipRace(t)
 	s := compileSchema(t)
 	whole, err := os.ReadFile("testdata/every-key.yaml")
 	if err != nil {

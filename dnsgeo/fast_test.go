@@ -13,6 +13,7 @@ import (
 
 	"github.com/miekg/dns"
 
+	"edgecdn/internal/testlevel"
 	"edgecdn/internal/testseed"
 )
 
@@ -148,6 +149,7 @@ func randomSourceAddr(r *rand.Rand) netip.AddrPort {
 }
 
 func TestFastPathMatchesSlowPath(t *testing.T) {
+	testlevel.SkipRace(t)
 	for name, change := range map[string]func(*Config){
 		"plain":            nil,
 		"without cookies":  func(c *Config) { c.Cookies.Off = true },

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"edgecdn/internal/testlevel"
 	"edgecdn/internal/testseed"
 )
 
@@ -182,6 +183,7 @@ func meansOfRushes(kind string, random *rand.Rand, runs int) (harmed, far, minut
 }
 
 func TestRushOfAnHourOnAFullUplink(t *testing.T) {
+	testlevel.SkipRace(t)
 	for kind := range visitMbit {
 		t.Run(kind, func(t *testing.T) {
 			harmed, far, minutes := meansOfRushes(kind, testseed.Rand(t), 3)

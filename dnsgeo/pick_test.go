@@ -15,6 +15,7 @@ import (
 	"github.com/miekg/dns"
 
 	"edgecdn/dnsgeo/geo"
+	"edgecdn/internal/testlevel"
 	"edgecdn/internal/testseed"
 )
 
@@ -201,6 +202,7 @@ func TestPickDistributesByWeight(t *testing.T) {
 // A site sheds the given percentage of its clients. A network that is shed stays shed as the percentage
 // grows.
 func TestPickShedsConsistently(t *testing.T) {
+	testlevel.SkipRace(t)
 	if testing.Short() {
 		t.Skip("a long simulation")
 	}

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"edgecdn/internal/testlevel"
 )
 
 const (
@@ -79,6 +81,7 @@ func oneNodePerSite() []Node {
 }
 
 func TestRushLeavesNoNodeIdle(t *testing.T) {
+	testlevel.SkipRace(t)
 	cold := oneNodePerSite()
 	for i := range cold {
 		cold[i].Cold = true

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"edgecdn/internal/listen"
+	"edgecdn/internal/testlevel"
 	"edgecdn/origin"
 	"edgecdn/origin/pool"
 	"edgecdn/request/message"
@@ -41,6 +42,9 @@ const (
 	// only if it exceeds its limits in each of playsMax.
 	measuredPlays = 20
 	playsMax      = 10
+
+	// The race detector gets one cell in raceStep. Those include each set-up and each event.
+	raceStep = 5
 )
 
 // setup is an origin with the endpoints a and b, and its traffic. A fifth of the requests are POST.
@@ -122,8 +126,8 @@ func TestFailoverMatrix(t *testing.T) {
 		writeLimits(t)
 	}
 	limits := readLimits(t)
-	for _, c := range allCells() {
-		if testing.Short() && !c.event.short {
+	for i, c := range allCells() {
+		if (testing.Short() && !c.event.short) || (testlevel.Race && i%raceStep != 0) {
 			continue
 		}
 		limit, ok := limits[c.name()]

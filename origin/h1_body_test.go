@@ -15,6 +15,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"edgecdn/internal/testlevel"
 )
 
 // heldConn collects what is written to it, once held is set.
@@ -161,7 +163,7 @@ func TestBodySplitAtEveryByte(t *testing.T) {
 				t.Run(fmt.Sprintf("%s, %s, TLS %t", name, ending, secure), func(t *testing.T) {
 					o := newManualOrigin(t, secure)
 					step := 1
-					if secure && ending != "whole" && testing.Short() {
+					if secure && ending != "whole" && (testing.Short() || testlevel.Race) {
 						step = 5 // each position takes a handshake
 					}
 					for at, length := 0, 1; at < length && !t.Failed(); at += step {

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"edgecdn/internal/testlevel"
 	"edgecdn/request/route"
 )
 
@@ -117,6 +118,7 @@ func TestBodiesAreBufferedAtEncoderLimit(t *testing.T) {
 
 // An open stream needs about the memory that the Limiter assumes, whatever it compresses.
 func TestStreamMemory(t *testing.T) {
+	testlevel.SkipRace(t)
 	var body bytes.Buffer
 	for i := 0; body.Len() < 1<<20; i++ {
 		fmt.Fprintln(&body, "line", i*i)

@@ -15,6 +15,7 @@ import (
 
 	"edgecdn/cache/policy"
 	"edgecdn/cache/store"
+	"edgecdn/internal/testlevel"
 	"edgecdn/internal/testseed"
 	"edgecdn/request/message"
 	"edgecdn/request/route"
@@ -112,6 +113,7 @@ func fillInvalidations(g *generations) {
 
 // Until their table is full, invalidations have no false matches.
 func TestInvalidationsAreExact(t *testing.T) {
+	testlevel.SkipRace(t)
 	g := newGenerations()
 	fillInvalidations(g)
 	named, others := rand.New(rand.NewPCG(1, 2)), rand.New(rand.NewPCG(3, 4))
@@ -124,6 +126,7 @@ func TestInvalidationsAreExact(t *testing.T) {
 
 // A full table still takes purges, up to a second limit. Invalidations count towards neither.
 func TestPurgesFull(t *testing.T) {
+	testlevel.SkipRace(t)
 	table := filledTable(t, 0)
 	g := &table.purges
 	apply := func(hashed []hashedName, want error, wantFull bool) {

@@ -9,10 +9,13 @@ import (
 	"testing"
 
 	"github.com/alecthomas/kong"
+
+	"edgecdn/internal/testlevel"
 )
 
 // Every edge command line in the documentation must parse.
 func TestDocumentsShowRealCommands(t *testing.T) {
+	testlevel.SkipRace(t)
 	var files []string
 	for _, pattern := range []string{"../../README.md", "../../docs/*/*.md", "../../deploy/*/*.md"} {
 		found, err := filepath.Glob(pattern)

@@ -27,6 +27,14 @@ func RequireRelease(t testing.TB) {
 	}
 }
 
+// SkipRace keeps a slow test that starts no goroutine from the race detector, which could find nothing in it.
+func SkipRace(t testing.TB) {
+	t.Helper()
+	if Race {
+		t.Skip("starts no goroutine, so it runs without the race detector")
+	}
+}
+
 // Size returns forRelease at the release level, and otherwise usual.
 func Size[T any](usual, forRelease T) T {
 	if Release() {

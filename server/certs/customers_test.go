@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"edgecdn/internal/testlevel"
 )
 
 // addCustomers gives the nodes a certificate for each name. They are due in order, spread over the next 15 minutes.
@@ -116,7 +118,7 @@ func TestRefusalThatEndsLosesNoCertificate(t *testing.T) {
 
 func TestCustomersWhoMovedAwayAreNoFault(t *testing.T) {
 	count := 1000
-	if testing.Short() {
+	if testing.Short() || testlevel.Race {
 		count = 120
 	}
 	simulate(t, func(t *testing.T, w *testCluster) {

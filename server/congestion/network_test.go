@@ -24,6 +24,8 @@ import (
 
 	"github.com/quic-go/quic-go"
 	"github.com/quic-go/quic-go/testutils/simnet"
+
+	"edgecdn/internal/testlevel"
 )
 
 const ms = time.Millisecond
@@ -31,7 +33,7 @@ const ms = time.Millisecond
 // A simulation passes each packet from goroutine to goroutine, so additional processors would only
 // spin.
 func TestMain(m *testing.M) {
-	if !raceEnabled {
+	if !testlevel.Race {
 		runtime.GOMAXPROCS(1)
 	}
 	debug.SetGCPercent(400) // the heap is a few megabytes

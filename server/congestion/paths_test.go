@@ -19,14 +19,14 @@ var (
 
 // fullOrShort returns small with -short or the race detector, and otherwise full.
 func fullOrShort(full, small int) int {
-	if testing.Short() || raceEnabled {
+	if testing.Short() || testlevel.Race {
 		return small
 	}
 	return full
 }
 
 func skipIfShort(t *testing.T) {
-	if testing.Short() || raceEnabled {
+	if testing.Short() || testlevel.Race {
 		t.Skip("a long simulation: runs without -short and -race")
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"edgecdn/cache"
 	"edgecdn/cache/cachetest"
 	"edgecdn/cache/store"
+	"edgecdn/internal/testlevel"
 	"edgecdn/internal/ticket"
 	"edgecdn/origin/proxy"
 	"edgecdn/request/message"
@@ -193,7 +194,7 @@ func TestPipelinedHits(t *testing.T) {
 
 // TestHitAllocatesNothing requests many different paths that are all cached in memory.
 func TestHitAllocatesNothing(t *testing.T) {
-	if raceEnabled {
+	if testlevel.Race {
 		t.Skip("the race detector allocates")
 	}
 	for _, secure := range []bool{false, true} {

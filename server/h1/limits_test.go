@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"edgecdn/cache/store"
+	"edgecdn/internal/testlevel"
 	"edgecdn/internal/unit"
 	"edgecdn/server/gate"
 	"edgecdn/server/wiretest"
@@ -277,7 +278,7 @@ func (e *cachedServer) readSteadily(n int) error {
 
 // Idle connections hold no buffers.
 func TestIdleMemory(t *testing.T) {
-	if raceEnabled {
+	if testlevel.Race {
 		t.Skip("the race detector needs memory of its own")
 	}
 	const connections = 1000

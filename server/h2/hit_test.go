@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"edgecdn/internal/testlevel"
 	"edgecdn/server/logsend"
 	"edgecdn/server/wiretest"
 	"golang.org/x/net/http2/hpack"
@@ -108,7 +109,7 @@ func numberedPaths(n, size int) (paths []string) {
 // Hits without TLS must not allocate, whether requested singly or in batches. That includes 100 kB
 // bodies, given large enough windows, and hits whose log is sent.
 func TestHitAllocatesNothing(t *testing.T) {
-	if raceEnabled {
+	if testlevel.Race {
 		t.Skip("the race detector allocates")
 	}
 	for _, test := range []struct {

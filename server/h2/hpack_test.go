@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/net/http2/hpack"
 
+	"edgecdn/internal/testlevel"
 	"edgecdn/internal/testseed"
 	"edgecdn/request/message"
 	"edgecdn/server/gate"
@@ -136,7 +137,7 @@ func TestEncode(t *testing.T) {
 // Once its buffers have grown, the decoder must not allocate, even if the client keeps adding table
 // entries.
 func TestDecodeAllocatesNothing(t *testing.T) {
-	if raceEnabled {
+	if testlevel.Race {
 		t.Skip("the race detector allocates")
 	}
 	var out bytes.Buffer

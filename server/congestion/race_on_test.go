@@ -1,5 +1,0 @@
-//go:build race
-
-package congestion
-
-const raceEnabled = true
