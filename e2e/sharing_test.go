@@ -78,8 +78,24 @@ func startSharing(t *testing.T, sites ...string) *sharedCluster {
 		n.editConfig(t, "preset: local", "preset: wan\n  share: true\n  share_timeout: 20s\n  site: "+sites[i], "{url:", "{shield: fra, url:", "https: []", "https: [], access_log: {format: \"off\"}")
 		n.start(t)
 	}
+	c.awaitOwners(t, sites)
 	c.awaitFetchesPerURL(t, 1)
 	return c
+}
+
+// awaitOwners waits until each node counts all nodes of its PoP as owners. Counting origin requests does not show that:
+// the nodes can agree on the owners while one of them is still starting.
+func (c *sharedCluster) awaitOwners(t *testing.T, sites []string) {
+	t.Helper()
+	nodesBySite := map[string]float64{}
+	for _, site := range sites {
+		nodesBySite[site]++
+	}
+	for i, n := range c.nodes {
+		eventuallyWithin(t, 4*waitTimeout, n.name+" knows all owners", func() bool {
+			return metricSumIn(t, n.adminText(t, "/metrics"), "edge_peer_owners") == nodesBySite[sites[i]]
+		})
+	}
 }
 
 // editConfig applies old, new string pairs to the node's configuration file. A running node reloads it.
