@@ -16,10 +16,10 @@ import (
 const overrunBytes = 24 << 20
 
 // endTransfersBeyondReserve opens downloads that nobody reads, and lets another process take more than the headroom and
-// the reserve. It then fills the downloads' windows, so that the node ends them, and calls visit meanwhile.
+// the reserve. It then fills the downloads' windows, so that the node ends them, and visits the neighbour meanwhile.
 // Only the floor can admit those visits.
-func (s *comboScenario) endTransfersBeyondReserve(group string, downloads *pausedDownloads, visit func()) {
-	const count, batch = 120, 10
+func (s *comboScenario) endTransfersBeyondReserve(group string, downloads *pausedDownloads, neighbour *neighbourSite) {
+	const count, batch = 200, 20
 	r := s.site.round
 	metric := func(name string) float64 { return metricSum(r.t, r.nodes[0].node, name) }
 	readers := newPausedReaders(r, 1<<10)
@@ -30,16 +30,19 @@ func (s *comboScenario) endTransfersBeyondReserve(group string, downloads *pause
 	}
 	available := metric("edge_memory_available_bytes")
 	release := occupyMemory(r.t, group, int(available)+overrunBytes)
-	eventually(r.t, "memory is low", func() bool { return metric("edge_memory_available_bytes") <= 0 })
+	eventually(r.t, "the reserve is overrun", func() bool {
+		return neighbour.form.send(memberA.withMethod(http.MethodPost, "a").whileMemoryIsLow()).StatusCode == http.StatusServiceUnavailable
+	})
+	admitted := metric("edge_memory_reserve_admitted_total")
 	for range count / batch {
 		for range batch {
 			downloads.turns <- struct{}{}
 		}
-		visit()
+		neighbour.visitWhileMemoryIsLow()
 	}
 	eventually(r.t, "a request has been admitted to the floor", func() bool {
-		visit()
-		return metric("edge_memory_reserve_admitted_total") > 0
+		neighbour.visitWhileMemoryIsLow()
+		return metric("edge_memory_reserve_admitted_total") > admitted
 	})
 	release()
 	eventually(r.t, "memory has recovered", func() bool { return metric("edge_memory_available_bytes") > available/2 })
@@ -61,14 +64,17 @@ func occupyMemory(t *testing.T, group string, bytes int) (release func()) {
 
 // visitWhileMemoryIsLow is like visit, but each request may be refused. The floor comes and goes with the collections.
 func (n *neighbourSite) visitWhileMemoryIsLow() {
-	mayBeRefused := func(v *comboVisit) { v.memoryIsLow = true }
 	for _, protocol := range comboProtocols {
 		for _, p := range []comboProbe{memberA, memberB, guestC} {
-			p = p.withProtocol(protocol).withEdit(mayBeRefused)
+			p = p.withProtocol(protocol).whileMemoryIsLow()
 			n.photo.send(p)
 			n.form.send(p.withMethod(http.MethodPost, "a"))
 		}
 	}
+}
+
+func (p comboProbe) whileMemoryIsLow() comboProbe {
+	return p.withEdit(func(v *comboVisit) { v.memoryIsLow = true })
 }
 
 // isRefusedForMemory reports whether the node has refused a request that may be refused.

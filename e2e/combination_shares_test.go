@@ -259,7 +259,7 @@ func runMemoryShares(t *testing.T, program string) {
 		page.useHTTPS = true // as the unread responses do
 		page.await("no hit", func() bool { return page.send(guestC).isHit() })
 
-		scenarios[1].endTransfersBeyondReserve(group, downloads, neighbour.visitWhileMemoryIsLow)
+		scenarios[1].endTransfersBeyondReserve(group, downloads, neighbour)
 		awaitEmptyLedgers(t, r.nodes[0].node)
 
 		endUploads := page.stallUploads()

@@ -3,6 +3,7 @@ package gate
 // reserve_floor.go lends the memory of ended transfers to those who have not caused a shortage. A garbage collection
 // also counts the buffers of transfers that ended while it ran, so a burst can seem to have overrun the reserve.
 // Without such transfers the floor is empty: a real shortage has nothing to lend, and would close other connections.
+// Only bystanders use the floor, and only the others fill it, so nobody can keep it open with the requests that it admits.
 
 import (
 	"math"
@@ -27,11 +28,11 @@ type reserveFloor struct {
 	bytes  int
 	ledger *share.Ledger[group]
 
-	// ended has the number of ended transfers as it was before each of the last collections, oldest first.
-	ended             [floorCollections]uint64
-	lastEnded         uint64 // at the last measurement
-	lastCollections   int64  // likewise
-	fewestConnections int    // since the last measurement at which memory was not low
+	ended             int                   // transfers so far, apart from those of bystanders
+	endedBefore       [floorCollections]int // each of the last collections, oldest first
+	lastEnded         int                   // at the last measurement
+	lastCollections   int64                 // likewise
+	fewestConnections int                   // since the last measurement at which memory was not low
 }
 
 // floorPlace is what one request holds of the floor.
@@ -45,16 +46,16 @@ func (f *reserveFloor) init(stats *share.Stats) {
 	f.fewestConnections = math.MaxInt
 }
 
-// resize sets the floor's size after a measurement. ended is the number of transfers that have been ended so far.
-func (f *reserveFloor) resize(measured machine.Headroom, ended uint64) {
+// resize sets the floor's size after a measurement.
+func (f *reserveFloor) resize(measured machine.Headroom) {
 	for range min(measured.Collections-f.lastCollections, floorCollections) {
-		copy(f.ended[:], f.ended[1:])
-		f.ended[floorCollections-1] = f.lastEnded
+		copy(f.endedBefore[:], f.endedBefore[1:])
+		f.endedBefore[floorCollections-1] = f.lastEnded
 	}
-	f.lastEnded = ended
+	f.lastEnded = f.ended
 	f.lastCollections = measured.Collections
 	bytesMax := max(int(measured.Reserve/floorDivisor), smallFloorBytes)
-	f.bytes = min(int(ended-f.ended[0])*assumedRequestBytes, bytesMax)
+	f.bytes = min((f.ended-f.endedBefore[0])*assumedRequestBytes, bytesMax)
 	// Once memory has recovered, the measurement includes the floor's requests. WebSockets would keep their places for hours.
 	if f.ledger.Used() > 0 && int(measured.Bytes) > bytesMax {
 		f.ledger = &share.Ledger[group]{Stats: f.ledger.Stats}
@@ -79,7 +80,7 @@ func (g *Gate) updateFloor(measured machine.Headroom) {
 	s := &g.memoryShares
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.floor.resize(measured, g.stats.WindowsEnded.Load())
+	s.floor.resize(measured)
 	g.memoryLimits.connectionsInFloor.Store(s.floor.connectionLimit(measured, open))
 }
 
@@ -114,10 +115,10 @@ func (x *Exchange) leaveFloor() {
 	x.floor = floorPlace{}
 }
 
-// floorHandlerBytes returns what a request with a handler counts for in the floor. Windows count toward a share as they
-// fill, except for those of HTTP/3.
+// floorHandlerBytes returns what a request with a handler counts for in the floor. It includes the window of an upload,
+// because no share ends the transfers of a small holder.
 func (x *Exchange) floorHandlerBytes() int {
-	if x.Request.Proto != message.HTTP3 || !x.Request.HasBody {
+	if x.Request.Proto == message.HTTP1 || !x.Request.HasBody {
 		return assumedRequestBytes
 	}
 	window := int64(x.listener.memoryShares.uploadWindow)

@@ -7,6 +7,7 @@ import (
 
 	"edgecdn/cache"
 	"edgecdn/internal/machine"
+	"edgecdn/internal/share"
 	"edgecdn/request/message"
 	"edgecdn/request/relay"
 )
@@ -30,7 +31,7 @@ func overrunFixture(t *testing.T) *shareFixture {
 	return f
 }
 
-func (f *shareFixture) endTransfers(count uint64) { f.stats.WindowsEnded.Add(count) }
+func (f *shareFixture) endTransfers(count int) { f.memoryShares.floor.ended += count }
 
 func (f *shareFixture) overrun() { f.overrunAfter(0) }
 
@@ -45,7 +46,7 @@ func (f *shareFixture) overrunAfter(collections int64) {
 func TestFloorHasOnlyWhatEndedTransfersHaveLeft(t *testing.T) {
 	f := newShareFixture(t, true)
 	for _, step := range []struct {
-		ended       uint64
+		ended       int
 		collections int64
 		wantPlaces  int
 	}{
@@ -66,6 +67,30 @@ func TestFloorHasOnlyWhatEndedTransfersHaveLeft(t *testing.T) {
 		if connections := f.memoryLimits.connectionsMax(); places != step.wantPlaces || connections != wantConnections {
 			t.Errorf("after %d collections: got %d places and %d connections, want %d and %d",
 				step.collections, places, connections, step.wantPlaces, wantConnections)
+		}
+	}
+}
+
+// Otherwise a flood could keep the floor open, with the requests that the floor admits.
+func TestTransfersOfBystandersAddNothingToTheFloor(t *testing.T) {
+	const ended = 20
+	for origin, wantPlaces := range map[string]int{"a": ended, "b": 0} {
+		f := overrunFixture(t)
+		for range 200 { // b.test holds enough to lose its transfers, but far less than half
+			f.SetMemoryHeadroom(machine.Headroom{Bytes: 1 << 40})
+			f.send(http.MethodPost, "b.test", "/", f.newClient())
+		}
+		f.overrunAfter(10)
+		for range ended {
+			window := share.Window{Memory: f.Gate, Holder: share.Holder[string]{Group: origin}}
+			if window.Add(1 << 20) {
+				t.Fatalf("a window of %s grew, want its transfer ended", origin)
+			}
+			window.Close()
+		}
+		f.overrunAfter(11)
+		if got := f.memoryShares.floor.bytes / assumedRequestBytes; got != wantPlaces {
+			t.Errorf("transfers of %s left %d places, want %d", origin, got, wantPlaces)
 		}
 	}
 }
@@ -128,7 +153,7 @@ func TestHitsInTheFloor(t *testing.T) {
 	}
 }
 
-func TestUploadOverHTTP3CountsWithItsWindowInTheFloor(t *testing.T) {
+func TestUploadCountsWithItsWindowInTheFloor(t *testing.T) {
 	f := overrunFixture(t)
 	f.memoryShares.uploadWindow = 1 << 20
 	for _, tt := range []struct {
@@ -136,7 +161,8 @@ func TestUploadOverHTTP3CountsWithItsWindowInTheFloor(t *testing.T) {
 		length int64
 		want   int
 	}{
-		{message.HTTP2, 9 << 20, assumedRequestBytes},
+		{message.HTTP1, 9 << 20, assumedRequestBytes},
+		{message.HTTP2, 9 << 20, assumedRequestBytes + 1<<20},
 		{message.HTTP3, 1000, assumedRequestBytes + 1000},
 		{message.HTTP3, 9 << 20, assumedRequestBytes + 1<<20},
 		{message.HTTP3, -1, assumedRequestBytes + 1<<20},

@@ -25,6 +25,9 @@ func (g *Gate) GrowWindow(h share.Holder[string], bytes int) bool {
 	allowed := s.allowsGrowth(g.Limits().checkedAs(grower)) && !s.isNearlyExhausted(grower.Group)
 	if !allowed {
 		g.stats.WindowsEnded.Add(1)
+		if !s.isBystander(grower) {
+			s.floor.ended++
+		}
 	}
 	return allowed
 }
