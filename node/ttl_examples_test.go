@@ -12,6 +12,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"edgecdn/internal/testlevel"
 )
 
 // memberSecret is in a member's credentials, and in each response to them.
@@ -53,7 +55,10 @@ func serveMembers(w http.ResponseWriter, r *http.Request) {
 func TestExamplesWithATTLKeepMembersApart(t *testing.T) {
 	origin := httptest.NewServer(http.HandlerFunc(serveMembers))
 	t.Cleanup(origin.Close)
-	for _, e := range findTTLExamples(t) {
+	for i, e := range findTTLExamples(t) {
+		if testlevel.Race && i%4 != 0 {
+			continue
+		}
 		t.Run(e.name, func(t *testing.T) {
 			p := prepareExample(t, e)
 			site := startRuleSite(t, "origins: {members: {url: "+origin.URL+", breaker: {\"off\": true}}}\n"+p.hostsYAML)

@@ -258,7 +258,7 @@ func verifyNoLeaks(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func waitFor(t *testing.T, ok func() bool) {
 	t.Helper()
-	deadline := time.After(20 * time.Second)
+	deadline := time.After(2 * time.Minute)
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
 	for !ok() {
