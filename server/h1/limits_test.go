@@ -291,20 +291,33 @@ func TestIdleMemory(t *testing.T) {
 		runtime.ReadMemStats(&m)
 		return m.HeapInuse + m.StackInuse
 	}
-	before := memory()
-	for i := range clients {
-		c, err := net.Dial("tcp", e.address)
+	connect := func() *client {
+		conn, err := net.Dial("tcp", e.address)
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { _ = c.Close() })
-		clients[i] = &client{Conn: c, t: t}
-		clients[i].send("GET / HTTP/1.1\r\nHost: a.test\r\n\r\n")
+		t.Cleanup(func() { _ = conn.Close() })
+		c := &client{Conn: conn, t: t}
+		c.send("GET / HTTP/1.1\r\nHost: a.test\r\n\r\n")
 		if _, err := c.Read(make([]byte, 1000)); err != nil {
 			t.Fatal(err)
 		}
+		return c
 	}
-	eventually(t, "all wait", func() bool { return e.stats.Idle.Load() == connections })
+	connectAll := func() {
+		for i := range clients {
+			clients[i] = connect()
+		}
+		eventually(t, "all wait", func() bool { return e.stats.Idle.Load() == connections })
+	}
+	// The runtime keeps its records of goroutines and sockets for reuse, so the figure would depend on the earlier tests.
+	connectAll()
+	for _, c := range clients {
+		_ = c.Close()
+	}
+	eventually(t, "all have closed", func() bool { return e.stats.Idle.Load() == 0 })
+	before := memory()
+	connectAll()
 	// The figure includes the client's side of each connection.
 	if each := (memory() - before) / connections; each > 10_000 {
 		t.Errorf("%d bytes for an idle connection", each)
