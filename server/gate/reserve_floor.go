@@ -2,7 +2,7 @@ package gate
 
 // reserve_floor.go lends the memory of ended transfers to those who have not caused a shortage. A garbage collection
 // also counts the buffers of transfers that ended while it ran, so a burst can seem to have overrun the reserve.
-// Without such transfers the floor is empty: a real shortage has nothing to lend, and would close other connections.
+// Without such transfers the floor is empty: in a real shortage, more requests would get other connections closed.
 // Only bystanders use the floor, and only the others fill it, so nobody can keep it open with the requests that it admits.
 
 import (

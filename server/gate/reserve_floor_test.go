@@ -21,11 +21,7 @@ const (
 
 // overrunFixture returns a gate whose reserve has been overrun by requests to a.test from sameClient.
 func overrunFixture(t *testing.T) *shareFixture {
-	f := newShareFixture(t, true)
-	f.SetLimits(Limits{Handlers: 10 * heldRequests, Lasting: 10 * heldRequests, SeveralOrigins: true})
-	for range heldRequests {
-		f.send(http.MethodPost, "a.test", "/", sameClient())
-	}
+	f := filledFixture(t)
 	f.endTransfers(100)
 	f.overrun()
 	return f
