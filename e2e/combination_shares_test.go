@@ -230,7 +230,7 @@ func (p *pausedDownloads) resume() {
 }
 
 // runMemoryShares first overruns the reserve. One client then takes its share of the memory with uploads, and with
-// responses that it does not read. Last, a site's downloads fill their windows after their admission.
+// responses that it does not read. Last, a site's downloads and then its gRPC calls fill their windows after their admission.
 // These limits have no keys, and follow the node's memory, so the round needs a control group.
 func runMemoryShares(t *testing.T, program string) {
 	const seed = 1 // one node, with 8 MiB of memory for the cache
@@ -249,6 +249,7 @@ func runMemoryShares(t *testing.T, program string) {
 			path: "/file", size: growingBodyBytes, header: []string{"Content-Type", "video/mp4", "Cache-Control", "private"},
 			unstorable: true, respond: downloads.respond, mayAbort: true,
 		})
+		calls := newStalledCalls(growing)
 		neighbour := newNeighbourSite(r)
 		r.fixedConfigSites = []*comboSite{greedy, growing, neighbour.comboSite}
 		defer r.report()
@@ -287,6 +288,12 @@ func runMemoryShares(t *testing.T, program string) {
 		neighbour.visit("windows")
 		downloads.resume()
 		readers.resume()
+		awaitEmptyLedgers(t, r.nodes[0].node)
+
+		calls.outgrowShare(func() {
+			neighbour.upload()
+			neighbour.visit("calls")
+		})
 		if closed := metricSum(t, r.nodes[0].node, "edge_connections_shed_total"); closed > 0 {
 			t.Errorf("%v connections were closed at random, want none", closed)
 		}

@@ -55,6 +55,15 @@ func (w *Window) Remove(n int) {
 	}
 }
 
+// Set records that n bytes wait in all. Its result is that of Add.
+func (w *Window) Set(n int) bool {
+	if n < w.bytes {
+		w.Remove(w.bytes - n)
+		return true
+	}
+	return w.Add(n - w.bytes)
+}
+
 // Close ends the count. Later calls count nothing.
 func (w *Window) Close() {
 	w.release()

@@ -45,3 +45,16 @@ func TestWindowCountsInSteps(t *testing.T) {
 		}
 	}
 }
+
+func TestWindowIsSetToAMeasurement(t *testing.T) {
+	memory := &limitedMemory{limit: 100 << 10}
+	w := Window{Memory: memory, IsLasting: true}
+	for _, tt := range []struct {
+		kiB, wantKiB int
+		wantAllowed  bool
+	}{{16, 0, true}, {40, 48, true}, {40, 48, true}, {20, 48, true}, {0, 0, true}, {101, 112, false}} {
+		if allowed := w.Set(tt.kiB << 10); allowed != tt.wantAllowed || memory.held>>10 != tt.wantKiB {
+			t.Errorf("%+v: got %t and %d KiB", tt, allowed, memory.held>>10)
+		}
+	}
+}

@@ -25,6 +25,8 @@
 // mark or an overflowing queue the path is contested: the ceiling grows slowly, like Reno's window,
 // until a pause, a random loss or growth well past the old limit shows that the path is free.
 //
+// streams.go has edge's other uses of quic-go's private fields.
+//
 // Sizes are in bytes and rates in bytes per second. Points in time are positive durations since an
 // arbitrary start.
 package congestion

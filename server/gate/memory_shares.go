@@ -11,7 +11,6 @@ import (
 
 	"edgecdn/internal/machine"
 	"edgecdn/internal/share"
-	"edgecdn/request/message"
 )
 
 const (
@@ -35,8 +34,7 @@ type memoryShares struct {
 
 	mu       sync.Mutex
 	requests share.Ledger[group]
-	// uploads has the windows of request bodies. Most never fill, so they limit only further uploads. They count toward
-	// an origin only over HTTP/3, where edge cannot see a window fill.
+	// uploads has the windows of request bodies. Most never fill, so they limit only their client's further uploads.
 	uploads  share.Ledger[group]
 	floor    reserveFloor
 	measured machine.Headroom
@@ -82,10 +80,9 @@ func (g *Gate) RequestBytes() int64 {
 	return int64(s.requests.Used())
 }
 
-// fitsUpload reports whether the uploads of a client and of an origin may buffer bytes more. The caller must hold s.mu.
+// fitsUpload reports whether the uploads of h's client may buffer bytes more. The caller must hold s.mu.
 func (s *memoryShares) fitsUpload(h holder, bytes int) bool {
-	held := max(s.uploads.HeldBy(h.Client), s.uploads.HeldByGroup(h.Group))
-	return held+bytes <= max(int(s.measured.Bytes), uploadWindowsMin*s.uploadWindow)
+	return s.uploads.HeldBy(h.Client)+bytes <= max(int(s.measured.Bytes), uploadWindowsMin*s.uploadWindow)
 }
 
 // freeBytes includes what the memory cache would give back. Otherwise a share would protect a full cache
@@ -158,10 +155,10 @@ func (x *Exchange) takeMemory(limits *Limits) (inShare, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if upload > 0 {
-		if !s.fitsUpload(limits.checkedAs(x.uploadHolder()), upload) {
+		if !s.fitsUpload(x.holder, upload) {
 			return false, false
 		}
-		s.uploads.Take(x.uploadHolder(), upload)
+		s.uploads.Take(x.holder, upload)
 		x.uploadBytes = upload
 	}
 	inShare = s.allows(amountsOf(&s.requests, limits.checkedAs(x.holder)))
@@ -170,23 +167,13 @@ func (x *Exchange) takeMemory(limits *Limits) (inShare, ok bool) {
 	return inShare, true
 }
 
-// uploadHolder returns who holds the request's body in memoryShares.uploads.
-func (x *Exchange) uploadHolder() holder {
-	if x.Request.Proto == message.HTTP3 {
-		return x.holder
-	}
-	return holder{Client: x.holder.Client}
-}
-
 // firstUploadBytes returns what the request's body counts for at first. Most bodies of unknown length are small,
-// so they count with a window only from growUpload on, unless they could fill it unseen.
+// so they count with a window only from growUpload on.
 func (x *Exchange) firstUploadBytes() int {
 	isSmall := x.ContentLength >= 0 && x.ContentLength <= smallBodyBytes
 	switch {
 	case !x.Request.HasBody || isSmall || x.Request.IsGRPC():
 		return 0
-	case x.ContentLength < 0 && x.Request.Proto == message.HTTP3:
-		return x.listener.memoryShares.uploadWindow
 	case x.ContentLength < 0:
 		return smallBodyBytes
 	}
@@ -235,6 +222,6 @@ func (x *Exchange) setUploadBytes(bytes int) {
 	s := &x.listener.memoryShares
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.uploads.Take(x.uploadHolder(), bytes-x.uploadBytes)
+	s.uploads.Take(x.holder, bytes-x.uploadBytes)
 	x.uploadBytes = bytes
 }

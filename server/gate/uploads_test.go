@@ -89,28 +89,19 @@ func TestUploadCountsWithWhatItCanBuffer(t *testing.T) {
 	}
 }
 
-// edge cannot see a window of HTTP/3 fill, so such uploads count toward their origin from the start.
-func TestOneOriginsUploadsOverHTTP3FitInTheHeadroom(t *testing.T) {
-	for _, tt := range []struct {
-		proto  message.Proto
-		length int64
-		want   int
-	}{{message.HTTP3, 20 << 20, 40}, {message.HTTP3, -1, 40}, {message.HTTP3, smallBodyBytes, 60}, {message.HTTP2, 20 << 20, 60}} {
-		f := uploadFixture(t, 40)
-		upload := func(host string) bool {
-			x := f.beginOver(tt.proto, http.MethodPost, host, "/", f.newClient())
-			x.Request.HasBody = true
-			x.ContentLength = tt.length
-			return x.Decide() == Handle
-		}
-		got := 0
-		for range 60 {
-			if upload("a.test") {
-				got++
+// Most windows never fill, so the uploads of a site's many clients are not limited in advance.
+func TestUploadsOfManyClientsAreAdmitted(t *testing.T) {
+	for _, proto := range []message.Proto{message.HTTP2, message.HTTP3} {
+		for _, length := range []int64{20 << 20, -1} {
+			f := uploadFixture(t, 40)
+			for i := range 60 {
+				x := f.beginOver(proto, http.MethodPost, "a.test", "/", f.newClient())
+				x.Request.HasBody = true
+				x.ContentLength = length
+				if x.Decide() != Handle {
+					t.Fatalf("%v: upload %d of length %d was refused, want all admitted", proto, i, length)
+				}
 			}
-		}
-		if got != tt.want || !upload("b.test") {
-			t.Errorf("%+v: got %d uploads, want also one to another origin", tt, got)
 		}
 	}
 }

@@ -1,8 +1,8 @@
 package gate
 
-// window_shares.go counts the flow control windows that fill after a request's admission: those of uploads over HTTP/2,
-// and those of responses from HTTP/2 origins. A window cannot be taken back, so a transfer whose window outgrows a share
-// is ended. It is always the transfer that grows, so nothing is ended to make room for another.
+// window_shares.go counts the flow control windows that fill after a request's admission: those of uploads over HTTP/2
+// and 3, and those of responses from HTTP/2 origins. A window cannot be taken back, so a transfer whose window outgrows
+// a share is ended. It is always the transfer that grows, so nothing is ended to make room for another.
 
 import (
 	"cmp"
