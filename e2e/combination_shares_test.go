@@ -249,7 +249,7 @@ func runMemoryShares(t *testing.T, program string) {
 			path: "/file", size: growingBodyBytes, header: []string{"Content-Type", "video/mp4", "Cache-Control", "private"},
 			unstorable: true, respond: downloads.respond, mayAbort: true,
 		})
-		calls := newStalledCalls(growing)
+		calls := newStalledUploads(growing, callsOverHTTP3)
 		neighbour := newNeighbourSite(r)
 		r.fixedConfigSites = []*comboSite{greedy, growing, neighbour.comboSite}
 		defer r.report()
@@ -294,9 +294,7 @@ func runMemoryShares(t *testing.T, program string) {
 			neighbour.upload()
 			neighbour.visit("calls")
 		})
-		if closed := metricSum(t, r.nodes[0].node, "edge_connections_shed_total"); closed > 0 {
-			t.Errorf("%v connections were closed at random, want none", closed)
-		}
+		r.wantNoShedding()
 		r.checkNodes()
 	})
 }
@@ -390,9 +388,10 @@ func (s *comboScenario) parkResponses(readers *pausedReaders) {
 	}
 }
 
-// pausedReaders are HTTP/2 clients with a small window, which read no body until resume.
+// pausedReaders are clients that read no body until resume. By default they use HTTP/2, with a small window.
 type pausedReaders struct {
 	round       *comboRound
+	protocol    string
 	windowBytes int
 	transports  map[*comboVisitor]http.RoundTripper
 	begun       atomic.Int64 // responses whose header has arrived
@@ -402,7 +401,7 @@ type pausedReaders struct {
 }
 
 func newPausedReaders(r *comboRound, windowBytes int) *pausedReaders {
-	p := &pausedReaders{round: r, windowBytes: windowBytes, transports: map[*comboVisitor]http.RoundTripper{}}
+	p := &pausedReaders{round: r, protocol: "h2", windowBytes: windowBytes, transports: map[*comboVisitor]http.RoundTripper{}}
 	p.resumed, p.endPause = context.WithCancel(r.t.Context())
 	return p
 }
@@ -421,9 +420,9 @@ func (t pausedTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 
 // start sends a probe, and returns a channel that is closed once its response has begun.
 func (p *pausedReaders) start(s *comboScenario, probe comboProbe) <-chan struct{} {
-	v := s.newProbe(probe.withProtocol("h2"))
+	v := s.newProbe(probe.withProtocol(p.protocol))
 	if p.transports[v.visitor] == nil {
-		c := newClientFrom(p.round.t, p.round.nodes[0].node, "h2", net.ParseIP(v.visitor.address))
+		c := newClientFrom(p.round.t, p.round.nodes[0].node, p.protocol, net.ParseIP(v.visitor.address))
 		c.Transport.(*http.Transport).HTTP2 = &http.HTTP2Config{MaxReceiveBufferPerStream: p.windowBytes}
 		p.transports[v.visitor] = c.Transport
 	}

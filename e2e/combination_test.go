@@ -50,6 +50,7 @@ func TestCombinations(t *testing.T) {
 	runDiskShares(t, program, coverage)
 	runFrozenDisk(t, program)
 	runMemoryShares(t, program)
+	runSocketShares(t, program)
 	runFullUplink(t, program)
 	if !t.Failed() {
 		wantComboCoverage(t, coverage, comboShares...)

@@ -13,6 +13,9 @@ type Headroom struct {
 	Reclaimable int64
 	// Held is what the open connections and requests are known to hold.
 	Held int64
+	// IncludesSockets is set if the kernel's socket buffers count against the node's limit. Sockets is their part of Held.
+	IncludesSockets bool
+	Sockets         int64
 	// Unchecked is the most that they may hold besides. Only the next garbage collection will show.
 	Unchecked int64
 	// Collections is the number of garbage collections that have ended.

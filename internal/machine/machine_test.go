@@ -30,25 +30,26 @@ func TestGroupLimit(t *testing.T) {
 func TestMemoryAndUse(t *testing.T) {
 	const meminfo = "MemTotal:       100 kB\nMemFree:  1 kB\n"
 	for name, tt := range map[string]struct {
-		files        map[string]string
-		memory, used int64
+		files                 map[string]string
+		memory, used, sockets int64
 	}{
-		"unknown":                   {nil, assumedMemory, 0},
-		"no group":                  {map[string]string{"proc/meminfo": meminfo}, 102400, 0},
-		"group larger than machine": {map[string]string{"proc/meminfo": meminfo, "proc/self/cgroup": "0::/\n", "sys/fs/cgroup/memory.max": "200000\n"}, 102400, 0},
+		"unknown":                   {nil, assumedMemory, 0, 0},
+		"no group":                  {map[string]string{"proc/meminfo": meminfo}, 102400, 0, 0},
+		"group larger than machine": {map[string]string{"proc/meminfo": meminfo, "proc/self/cgroup": "0::/\n", "sys/fs/cgroup/memory.max": "200000\n"}, 102400, 0, 0},
 		"version 2, limit of the parent": {map[string]string{"proc/meminfo": meminfo, "proc/self/cgroup": "0::/a/b\n",
 			"sys/fs/cgroup/a/memory.max": "16000\n", "sys/fs/cgroup/a/b/memory.stat": "anon 7\n",
-			"sys/fs/cgroup/a/memory.stat": "anon 1000\nfile 9000\nsock 200\nshmem 30\nslab_reclaimable 5000\nslab_unreclaimable 4\n"}, 16000, 1234},
+			"sys/fs/cgroup/a/memory.stat": "anon 1000\nfile 9000\nsock 200\nshmem 30\nslab_reclaimable 5000\nslab_unreclaimable 4\n"}, 16000, 1234, 200},
 		"version 1, full of caches": {map[string]string{"proc/self/cgroup": "4:memory:/\n0::/\n",
 			"sys/fs/cgroup/memory/memory.limit_in_bytes": "16000\n", "sys/fs/cgroup/memory/memory.kmem.usage_in_bytes": "8000\n",
-			"sys/fs/cgroup/memory/memory.stat": "total_cache 7000\ntotal_rss 200\ntotal_shmem 30\n"}, 16000, 1230},
+			"sys/fs/cgroup/memory/memory.stat": "total_cache 7000\ntotal_rss 200\ntotal_shmem 30\n"}, 16000, 1230, 0},
 	} {
 		root := fstest.MapFS{}
 		for file, text := range tt.files {
 			root[file] = &fstest.MapFile{Data: []byte(text)}
 		}
-		if memory, used := findGroup(root).Memory(), findGroup(root).Used(); memory != tt.memory || used != tt.used {
-			t.Errorf("%s: %d of %d bytes, want %d of %d", name, used, memory, tt.used, tt.memory)
+		used, sockets := findGroup(root).Used()
+		if memory := findGroup(root).Memory(); memory != tt.memory || used != tt.used || sockets != tt.sockets {
+			t.Errorf("%s: %d of %d bytes and %d in sockets, want %d of %d and %d", name, used, memory, sockets, tt.used, tt.memory, tt.sockets)
 		}
 	}
 }

@@ -64,6 +64,17 @@ func (q *SendQueue) FreeBytes() int {
 	return int(max(info[unix.SK_MEMINFO_SNDBUF]-used, 0)) / 4 * 3                    // the kernel also counts its overhead
 }
 
+// memoryOf makes q the queue of another socket, and returns the memory that this socket's unread and unacknowledged
+// data take. The result is 0 for a closed socket.
+func (q *SendQueue) memoryOf(socket syscall.RawConn) int {
+	q.socket = socket
+	if !q.readSocketOption(unix.SOL_SOCKET, unix.SO_MEMINFO) {
+		return 0
+	}
+	info := (*[unix.SK_MEMINFO_VARS]int32)(unsafe.Pointer(&q.result))
+	return int(info[unix.SK_MEMINFO_RMEM_ALLOC]) + int(info[unix.SK_MEMINFO_WMEM_QUEUED])
+}
+
 // BytesSendableWithin estimates how many bytes TCP sends in a period of up to a second. The pacing rate
 // limits that on a slow link, and the receive window for a client that reads slowly. A fast reader's
 // window also closes now and then, so its recent rate may replace the window. Other connections report

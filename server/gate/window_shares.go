@@ -22,7 +22,14 @@ func (g *Gate) GrowWindow(h share.Holder[string], bytes int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.requests.Take(grower, windowCount(bytes))
-	allowed := s.allowsGrowth(g.Limits().checkedAs(grower)) && !s.isNearlyExhausted(grower.Group)
+	return g.decideGrowth(grower, s.freeForWindows)
+}
+
+// decideGrowth reports whether a transfer whose buffers have grown may continue, and counts it if not. free returns the
+// memory that is left for a holder. The caller must hold g.memoryShares.mu.
+func (g *Gate) decideGrowth(grower holder, free func(amounts) int) bool {
+	s := &g.memoryShares
+	allowed := s.allowsGrowth(g.Limits().checkedAs(grower), free) && !s.isNearlyExhausted(grower.Group, free)
 	if !allowed {
 		g.stats.WindowsEnded.Add(1)
 		if !s.isBystander(grower) {
@@ -53,18 +60,22 @@ func (s *memoryShares) freeForWindows(counted amounts) int {
 
 // allowsGrowth reports whether the windows of a client and its origin may grow. They may take half of what a share keeps
 // free, so that requests get 503 well before any transfer is ended. The caller must hold s.mu.
-func (s *memoryShares) allowsGrowth(h holder) bool {
+func (s *memoryShares) allowsGrowth(h holder, free func(amounts) int) bool {
 	counted := amountsOf(&s.requests, h)
+	return s.holdsLittle(counted) || share.Allows((counted.client+counted.origin)/2, free(counted))
+}
+
+// holdsLittle reports whether a client and its origin keep their transfers however little is free. The caller must hold s.mu.
+func (s *memoryShares) holdsLittle(counted amounts) bool {
 	forRequests := int(s.measured.Held) + s.freeBytes()
-	holdsLittle := max(counted.client, counted.origin) < max(shareBytesMin, forRequests/smallHolderDivisor)
-	return holdsLittle || share.Allows((counted.client+counted.origin)/2, s.freeForWindows(counted))
+	return max(counted.client, counted.origin) < max(shareBytesMin, forRequests/smallHolderDivisor)
 }
 
 // isNearlyExhausted reports whether an origin has taken half of what lies between the end of the reserve and the closing
 // of random connections. A node's only origin can get that far, and so can many small ones. The caller must hold s.mu.
-func (s *memoryShares) isNearlyExhausted(origin group) bool {
+func (s *memoryShares) isNearlyExhausted(origin group, free func(amounts) int) bool {
 	counted := amountsOf(&s.requests, holder{Group: origin})
-	return counted.origin >= shareBytesMin && s.freeForWindows(counted) < -int(s.measured.Reserve*3/2)
+	return counted.origin >= shareBytesMin && free(counted) < -int(s.measured.Reserve*3/2)
 }
 
 // openUploadWindow prepares the count of a request that gets a handler.
@@ -76,10 +87,10 @@ func (x *Exchange) openUploadWindow() {
 	}
 }
 
-// closeUploadWindow is called when the exchange ends.
-func (x *Exchange) closeUploadWindow() {
+// closeBuffers is called when the exchange ends.
+func (x *Exchange) closeBuffers() {
 	x.UploadWindow.Close()
-	if x.UploadOutgrewShare {
+	if x.leaveSocket() || x.UploadOutgrewShare {
 		x.UploadOutgrewShare = false
 		x.RefusalReason = share.ErrOverMemoryShare.Error()
 		x.Status = cmp.Or(x.Status, http.StatusServiceUnavailable) // or the log would say that the client has left

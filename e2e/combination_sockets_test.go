@@ -1,0 +1,116 @@
+package e2e
+
+// A round of the combination test in which one site's HTTP/1.1 transfers fill the kernel's socket buffers.
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+// runSocketShares lets a site's downloads and then its uploads outgrow its share of the memory.
+func runSocketShares(t *testing.T, program string) {
+	const seed, limit = 1, 256 << 20 // one node, with 8 MiB of memory for the cache
+	t.Run("shares of socket buffers", func(t *testing.T) {
+		pages, _ := strconv.Atoi(strings.Fields(readText(t, "/proc/sys/net/ipv4/tcp_mem"))[1])
+		if pages*os.Getpagesize() < 2*limit {
+			t.Skip("SKIPPED: net.ipv4.tcp_mem keeps socket buffers from filling a node")
+		}
+		group := newMemoryCgroup(t, limit)
+		r := newComboRound(t, seed, new(counterMap))
+		r.addNodes(program)
+		r.nodeSettings[0].add(`server: {limits: {stall_timeout: 1h}}`)
+		downloads := newPausedDownloads(t)
+		growing := newApplicationSiteOver(r, "growing", "http/1.1")
+		growing.origin.add(`stall_timeout: 1h`)
+		growing.probe(comboResource{
+			path: "/file", size: diskBodyBytes, header: []string{"Content-Type", "video/mp4", "Cache-Control", "private"},
+			unstorable: true, respond: downloads.respond, mayAbort: true,
+		})
+		uploads := newStalledUploads(growing, plainUploads)
+		neighbour := newNeighbourSite(r)
+		r.fixedConfigSites = []*comboSite{growing, neighbour.comboSite}
+		defer r.report()
+		r.nodes[0].countSocketBuffers(t, group, limit)
+		r.nodes[0].startInCgroup(t, group, r.configuration(0, r.fixedConfigSites...))
+		r.oracle.visitors = newComboVisitors(t, r.nodes)
+		scenarios := neighbour.findScenarios(r.probeScenarios())
+		visitNeighbour := func() {
+			neighbour.upload()
+			neighbour.visit("sockets")
+		}
+
+		readers := newPausedReaders(r, 0)
+		readers.protocol = "h1s"
+		defer readers.resume()
+		defer downloads.resume()
+		scenarios[0].outgrowShare(downloads, readers)
+		visitNeighbour()
+		downloads.resume()
+		readers.resume()
+		awaitEmptyLedgers(t, r.nodes[0].node)
+
+		uploads.outgrowShare(visitNeighbour)
+		r.wantNoShedding()
+		r.checkNodes()
+	})
+}
+
+func (r *comboRound) wantNoShedding() {
+	if closed := metricSum(r.t, r.nodes[0].node, "edge_connections_shed_total"); closed > 0 {
+		r.t.Errorf("%v connections were closed at random, want none", closed)
+	}
+}
+
+// countSocketBuffers makes socket buffers count against the node's limit, as they do with cgroup v2. With cgroup v1, the
+// node gets a mount namespace with the files of version 2, which follow the kernel's counts for the real group.
+func (n *node) countSocketBuffers(t *testing.T, group string, limit int) {
+	if _, err := os.Stat(filepath.Join(group, "memory.max")); err == nil {
+		return
+	}
+	// The kernel counts only once the group has such a limit.
+	err := os.WriteFile(filepath.Join(group, "memory.kmem.tcp.limit_in_bytes"), []byte(fmt.Sprint(8*limit)), 0o644)
+	if err != nil || exec.Command("unshare", "-m", "true").Run() != nil {
+		t.Skip("SKIPPED: cgroup v1 needs memory.kmem.tcp and a mount namespace")
+	}
+	dir := t.TempDir()
+	writeFile(t, filepath.Join(dir, "memory.max"), strconv.Itoa(limit))
+	writeFile(t, filepath.Join(dir, "cgroup"), "0::/\n")
+	anonymous := regexp.MustCompile(`total_rss (\d+)`)
+	update := func() {
+		stat, _ := os.ReadFile(filepath.Join(group, "memory.stat"))
+		sockets, _ := os.ReadFile(filepath.Join(group, "memory.kmem.tcp.usage_in_bytes"))
+		next := filepath.Join(dir, "next")
+		must(0, os.WriteFile(next, fmt.Appendf(nil, "anon %s\nsock %s", anonymous.FindSubmatch(stat)[1], sockets), 0o644))
+		must(0, os.Rename(next, filepath.Join(dir, "memory.stat")))
+	}
+	update()
+	var updating sync.WaitGroup
+	updating.Go(func() { repeatUntilDone(t.Context(), 10*time.Millisecond, update) })
+	t.Cleanup(updating.Wait)
+
+	script := filepath.Join(dir, "edge")
+	noError(t, os.WriteFile(script, fmt.Appendf(nil, `#!/bin/sh
+exec unshare -m sh -c 'mount --bind "$0" /sys/fs/cgroup && mount --bind "$0/cgroup" /proc/$$/cgroup && exec "$@"' %q %q "$@"
+`, dir, n.program), 0o755))
+	n.program = script
+}
+
+func repeatUntilDone(ctx context.Context, interval time.Duration, do func()) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(interval):
+			do()
+		}
+	}
+}
