@@ -11,6 +11,7 @@ import (
 
 	"edgecdn/internal/machine"
 	"edgecdn/internal/share"
+	"edgecdn/request/message"
 )
 
 const (
@@ -148,20 +149,24 @@ func (x *Exchange) admitMemory(limits *Limits) share.Verdict {
 	return share.OverShare
 }
 
-// takeMemory counts the request, unless its body does not fit beside the other uploads.
+// takeMemory counts the request, unless its body does not fit.
 func (x *Exchange) takeMemory(limits *Limits) (inShare, ok bool) {
 	s := &x.listener.memoryShares
 	upload := x.firstUploadBytes()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	counted := amountsOf(&s.requests, limits.checkedAs(x.holder))
+	inShare = s.allows(counted)
 	if upload > 0 {
-		if !s.fitsUpload(x.holder, upload) {
+		// The reserve would admit an upload beyond its share, only for it to be ended once its buffers fill.
+		areBuffersCounted := x.Request.Proto != message.HTTP1 || s.measured.IncludesSockets
+		wouldBeEnded := !inShare && areBuffersCounted && !s.holdsLittle(counted)
+		if wouldBeEnded || !s.fitsUpload(x.holder, upload) {
 			return false, false
 		}
 		s.uploads.Take(x.holder, upload)
 		x.uploadBytes = upload
 	}
-	inShare = s.allows(amountsOf(&s.requests, limits.checkedAs(x.holder)))
 	x.memoryBytes = requestBytes
 	s.requests.Take(x.holder, x.memoryBytes)
 	return inShare, true

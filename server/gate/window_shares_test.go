@@ -73,6 +73,32 @@ func TestFullWindowsRefuseFurtherRequests(t *testing.T) {
 	}
 }
 
+func TestUploadBeyondItsShareIsRefusedInsteadOfEnded(t *testing.T) {
+	for _, tt := range []struct {
+		proto           message.Proto
+		length          int64
+		includesSockets bool
+		want            Decision
+	}{
+		{message.HTTP2, 20 << 20, false, SendReply},
+		{message.HTTP3, -1, false, SendReply},
+		{message.HTTP1, 20 << 20, true, SendReply},
+		{message.HTTP1, 20 << 20, false, Handle}, // nothing would end it
+		{message.HTTP3, smallBodyBytes, true, Handle},
+	} {
+		f := newMemoryFixture(t, true)
+		f.countWaiting("b.test", minAdmittedCount)
+		f.SetMemoryHeadroom(machine.Headroom{Bytes: memoryForRequests, Reserve: 32 << 20, IncludesSockets: tt.includesSockets})
+		f.fillWindows("a", 0)
+		x := f.beginOver(tt.proto, http.MethodPost, "a.test", "/", f.newVisitor())
+		x.Request.HasBody = true
+		x.ContentLength = tt.length
+		if got := x.Decide(); got != tt.want || (got == SendReply && x.Status != http.StatusServiceUnavailable) {
+			t.Errorf("%+v: got the decision %d with status %d", tt, got, x.Status)
+		}
+	}
+}
+
 // The buffers of ended transfers stay in the measurement until the next collection, and count for nobody.
 func TestSmallOriginKeepsItsTransfersAfterAnothersBurst(t *testing.T) {
 	f := newMemoryFixture(t, true)
