@@ -85,6 +85,12 @@ func (b *ReceiveBuffer) Memory() int {
 	return bytes + frames*frameEntryBytes
 }
 
+// MemoryOfFullPackets returns the most memory that this many unread bytes take if the client fills its packets.
+func MemoryOfFullPackets(bytes int) int {
+	const dataBytesMin = 1150 // of QUIC's smallest packet size, 1,200 bytes
+	return (bytes/dataBytesMin + 1) * (pooledFrameBytes + frameEntryBytes)
+}
+
 // Discard frees the unread frames. The stream must have been read to its end, or CancelRead must have been called.
 // quic-go would keep the frames until the client has confirmed the cancellation, and nothing refers to the stream.
 func (b *ReceiveBuffer) Discard() {

@@ -182,7 +182,12 @@ func (x *Exchange) firstUploadBytes() int {
 	case x.ContentLength < 0:
 		return smallBodyBytes
 	}
-	return int(min(x.ContentLength, int64(x.listener.memoryShares.uploadWindow)))
+	return x.BufferedBytesMax()
+}
+
+// BufferedBytesMax returns the most that a window can hold of the request's body, or 0 if the body's length is unknown.
+func (x *Exchange) BufferedBytesMax() int {
+	return int(min(max(x.ContentLength, 0), int64(x.listener.memoryShares.uploadWindow)))
 }
 
 // growUpload records that n more bytes of the body were read. A body that outgrows what it counts for

@@ -14,12 +14,19 @@ import (
 	"edgecdn/server/gate"
 )
 
-// windowPollInterval is how long a window can fill unseen. A gigabit per second brings 3 MB in this time.
-const windowPollInterval = 25 * time.Millisecond
+const (
+	// windowPollInterval is how long a window can fill unseen. A gigabit per second brings 3 MB in this time.
+	windowPollInterval = 25 * time.Millisecond
+	// An upload whose buffer takes behindBytes has fallen behind. That is over half of quic-go's first window.
+	behindBytes = 384 << 10
+)
 
 // bodyWindow is the flow control window of a request whose handler runs. Its methods do nothing if it is nil.
 type bodyWindow struct {
 	poller *windowPoller
+	// fullBytes is what an upload of known length counts for once it has fallen behind. quic-go may enlarge its window
+	// at any time, and an upload that has fitted must not be ended for that.
+	fullBytes int
 
 	mu       sync.Mutex
 	buffer   congestion.ReceiveBuffer
@@ -43,6 +50,7 @@ func (r *request) openWindow() {
 		return
 	}
 	r.window = &bodyWindow{buffer: buffer, poller: &e.windows, exchange: r.x, abort: r.abortForShare}
+	r.window.fullBytes = congestion.MemoryOfFullPackets(r.x.BufferedBytesMax())
 	r.window.endRead()
 }
 
@@ -89,7 +97,15 @@ func (w *bodyWindow) poll() bool {
 
 // measureLocked updates the count, and ends a request that has outgrown its share. It reports whether the count continues.
 func (w *bodyWindow) measureLocked() bool {
-	if x := w.exchange; x != nil && !x.UploadWindow.Set(w.buffer.Memory()) {
+	x := w.exchange
+	if x == nil {
+		return false
+	}
+	bytes := w.buffer.Memory()
+	if bytes >= behindBytes {
+		bytes = max(bytes, w.fullBytes)
+	}
+	if !x.UploadWindow.Set(bytes) {
 		x.UploadWindow.Close()
 		x.UploadOutgrewShare = true
 		w.abort()

@@ -116,7 +116,7 @@ func TestBodyThatOutgrowsItsShareIsReset(t *testing.T) {
 		fields  []message.Field
 		handler http.HandlerFunc
 	}{
-		"an upload":                    {[]message.Field{{Name: "content-length", Value: "600000"}}, waits},
+		"an upload":                    {[]message.Field{{Name: "content-length", Value: "520000"}}, waits},
 		"a body of unknown length":     {nil, waits},
 		"a gRPC call":                  {grpc, waits},
 		"a handler that stops reading": {nil, func(w http.ResponseWriter, r *http.Request) { _, _ = r.Body.Read(make([]byte, 1)); waits(w, r) }},
@@ -166,6 +166,27 @@ func TestBodyThatOutgrowsItsShareIsReset(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestUploadThatHasFittedMayEnlargeItsWindow(t *testing.T) {
+	const length = 1 << 20 // the largest window of this server
+	runInSynctest(t, func(t *testing.T, n *network) {
+		proceed := make(chan struct{})
+		e := start(t, setup{network: n, handler: func(_ http.ResponseWriter, r *http.Request) {
+			<-proceed
+			_, _ = io.CopyN(io.Discard, r.Body, 8*length) // quickly, so that quic-go enlarges the window
+			<-r.Context().Done()
+		}})
+		s := e.beginUpload(message.Field{Name: "content-length", Value: fmt.Sprint(20 * length)})
+		go s.write(dataFrame(strings.Repeat("a", 20*length)))
+		synctest.Sleep(time.Second)
+		first, firstHeap := e.gate.RequestBytes(), liveHeapBytes()
+		close(proceed)
+		synctest.Sleep(time.Second)
+		if grown := liveHeapBytes() - firstHeap; grown < firstWindowBytes/2 || e.gate.RequestBytes() != first {
+			t.Errorf("the heap grew by %d bytes and the count from %d to %d, want only the heap to grow", grown, first, e.gate.RequestBytes())
+		}
+	})
 }
 
 // Timers and transports refer to a request for some seconds after its end, and a client need not confirm a reset.
