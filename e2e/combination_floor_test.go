@@ -9,11 +9,15 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 )
 
 // overrunBytes is how far memory is taken beyond the headroom. It is far more than the reserve of a nearly idle node,
 // and far less than what lies between the headroom and the control group's limit.
 const overrunBytes = 24 << 20
+
+// The headroom can rise after it has been read, when a collection frees garbage. More memory is then taken in steps.
+const topUpBytes, topUpsMax, topUpInterval = 6 << 20, 4, 3 * time.Second
 
 // endTransfersBeyondReserve opens downloads that nobody reads, and lets another process take more than the headroom and
 // the reserve. It then fills the downloads' windows, so that the node ends them, and visits the neighbour meanwhile.
@@ -29,8 +33,14 @@ func (s *comboScenario) endTransfersBeyondReserve(group string, downloads *pause
 		readers.startAndAwait(s, visitorWithoutLogin.withQuery(fmt.Sprint("ended=", i)))
 	}
 	available := metric("edge_memory_available_bytes")
-	release := occupyMemory(r.t, group, int(available)+overrunBytes)
+	occupants := []func(){occupyMemory(r.t, group, int(available)+overrunBytes)}
+	topUpAt := time.Now().Add(topUpInterval)
 	eventually(r.t, "the reserve is overrun", func() bool {
+		if time.Now().After(topUpAt) && len(occupants) <= topUpsMax {
+			occupants = append(occupants, occupyMemory(r.t, group, topUpBytes))
+			topUpAt = time.Now().Add(topUpInterval)
+			r.t.Logf("took more memory: %.0f bytes were available, and %.0f are now", available, metric("edge_memory_available_bytes"))
+		}
 		return neighbour.form.send(memberA.withMethod(http.MethodPost, "a").whileMemoryIsLow()).StatusCode == http.StatusServiceUnavailable
 	})
 	admitted := metric("edge_memory_reserve_admitted_total")
@@ -44,7 +54,9 @@ func (s *comboScenario) endTransfersBeyondReserve(group string, downloads *pause
 		neighbour.visitWhileMemoryIsLow()
 		return metric("edge_memory_reserve_admitted_total") > admitted
 	})
-	release()
+	for _, release := range occupants {
+		release()
+	}
 	eventually(r.t, "memory has recovered", func() bool { return metric("edge_memory_available_bytes") > available/2 })
 }
 
