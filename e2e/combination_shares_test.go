@@ -302,25 +302,39 @@ func runMemoryShares(t *testing.T, program string) {
 // growingBodyBytes is a little more than a window of a small node.
 const growingBodyBytes = 600 << 10
 
-// outgrowShare opens downloads that nobody reads. Only then does it let their origin fill the windows, a few at a time,
+// outgrowShare opens downloads that nobody reads. Only then does it let their origin fill the buffers, a few at a time,
 // until the node ends a download.
 func (s *comboScenario) outgrowShare(downloads *pausedDownloads, readers *pausedReaders) {
-	const count, batch = 300, 5 // their windows need more memory than the node has
+	const count = 300 // their buffers need more memory than the node has
 	r := s.site.round
 	s.useHTTPS = true
 	for i := range count {
 		// The first three visitors are the neighbour's. As a part of the flood, their uploads could be ended too.
 		readers.startAndAwait(s, comboProbe{visitorIndex: 3 + i%5}.withQuery(fmt.Sprint("file=", i)))
 	}
-	ended := func() float64 { return metricSum(r.t, r.nodes[0].node, "edge_memory_transfers_ended_total") }
-	before := ended()
-	isEnded := func() bool { return ended() > before }
+	r.fillBuffers(downloads.turns, count, readers.protocol == "h1s")
+}
+
+func (r *comboRound) endedTransfers() int64 {
+	return int64(metricSum(r.t, r.nodes[0].node, "edge_memory_transfers_ended_total"))
+}
+
+// fillBuffers gives count transfers their turns, until the node ends a transfer. The node need not end any that wait
+// in sockets, because it may keep those buffers small instead.
+func (r *comboRound) fillBuffers(turns chan<- struct{}, count int, inSockets bool) {
+	const batch = 5
+	before := r.endedTransfers()
+	isEnded := func() bool { return r.endedTransfers() > before }
 	for sent := 0; sent < count && !isEnded(); sent += batch {
 		for range batch {
-			downloads.turns <- struct{}{}
+			turns <- struct{}{}
 		}
 	}
-	eventually(r.t, "a download is ended for its share", isEnded)
+	if inSockets {
+		time.Sleep(time.Second) // lets unlimited buffers take the neighbour's memory; a correct node passes without it
+		return
+	}
+	eventually(r.t, "a transfer is ended for its share", isEnded)
 }
 
 // stallUploads starts uploads whose bodies never arrive, until their client is refused for its share.

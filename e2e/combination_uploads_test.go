@@ -114,11 +114,10 @@ func (u *stalledUploads) start(visitor *comboVisitor, turns <-chan struct{}) {
 // outgrowShare opens requests, and only then lets their bodies fill the buffers, until the node ends a request. It calls
 // meanwhile while the buffers are full. All requests that the node has not ended must then succeed.
 func (u *stalledUploads) outgrowShare(meanwhile func()) {
-	const count, batch = 160, 5 // their buffers count for more memory than the node has
+	const count = 160 // their buffers count for more memory than the node has
 	r := u.site.round
 	defer u.resume()
-	ended := func() int64 { return int64(metricSum(r.t, r.nodes[0].node, "edge_memory_transfers_ended_total")) }
-	before := ended()
+	before := r.endedTransfers()
 	turns := make(chan struct{}, count)
 	for i := range count {
 		u.start(r.oracle.visitors[3+i%5], turns) // the first three visitors are the neighbour's
@@ -126,16 +125,12 @@ func (u *stalledUploads) outgrowShare(meanwhile func()) {
 			eventually(r.t, "the service has got all requests", func() bool { return u.begun.Load() == started })
 		}
 	}
-	for sent := 0; sent < count && ended() == before; sent += batch {
-		for range batch {
-			turns <- struct{}{}
-		}
-	}
-	eventually(r.t, "an upload is ended for its share", func() bool { return ended() > before })
+	r.fillBuffers(turns, count, u.uploadKind == plainUploads)
 	meanwhile()
 	u.resume()
-	if failed := u.failed.Load(); failed == 0 || failed > ended()-before || u.succeeded.Load() == 0 {
-		r.t.Errorf("%d uploads failed and %d succeeded, want only the %d ended ones to fail", failed, u.succeeded.Load(), ended()-before)
+	ended, failed := r.endedTransfers()-before, u.failed.Load()
+	if failed > ended || (failed == 0 && ended > 0) || u.succeeded.Load() == 0 {
+		r.t.Errorf("%d uploads failed and %d succeeded, want only the %d ended ones to fail", failed, u.succeeded.Load(), ended)
 	}
 }
 

@@ -34,11 +34,10 @@ func (s *recordedSocket) Begin(h share.Holder[string]) {
 
 func (s *recordedSocket) Move(bytes int) { s.moved.Add(int64(bytes)) }
 
-func (s *recordedSocket) End() bool {
+func (s *recordedSocket) End() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.isInUse = false
-	return false
 }
 
 func (s *recordedSocket) Close() {

@@ -10,7 +10,7 @@ type Sockets interface {
 
 // Aborter is a connection that can be reset.
 type Aborter interface {
-	// Abort closes the socket at once and discards its unsent data. It must not call the connection's Socket.
+	// Abort frees the socket's buffers at once. It must not wait for a disk, nor call the connection's Socket.
 	Abort()
 }
 
@@ -21,9 +21,9 @@ type Socket interface {
 	// Move is called after bytes have been read or written. It may abort any connection, and so must be called
 	// without a lock that an Aborter takes.
 	Move(bytes int)
-	// End records that the transfer has ended, and reports whether the connection has been aborted for its share.
-	// What the transfer has left in the buffers still counts.
-	End() (wasEnded bool)
+	// End records that the transfer has ended. What it has left in the buffers still counts, but the connection is not
+	// aborted until the next Begin.
+	End()
 	// Close ends the count.
 	Close()
 }

@@ -2,17 +2,28 @@ package gate
 
 // socket_shares.go counts the kernel's buffers of HTTP/1.1 connections, to clients and to origins. HTTP/1.1 has no window
 // of its own, so the data of a transfer that falls behind waits there. The rule is that of window_shares.go: only a
-// transfer whose buffers grow is ended. socket_survey.go decides when the buffers are measured.
+// transfer whose buffers grow is ended. Before that, the send buffers are kept from growing, which harms no transfer.
+// socket_survey.go decides when the buffers count.
 
 import (
 	"sync"
+	"sync/atomic"
 	"syscall"
+
+	"golang.org/x/sys/unix"
 
 	"edgecdn/internal/share"
 )
 
-// A socket grows when its buffers exceed their earlier peak by socketStepBytes.
-const socketStepBytes = 16 << 10
+const (
+	// A socket grows when its buffers exceed their earlier peak by socketStepBytes.
+	socketStepBytes = 16 << 10
+	// While the buffers count, a socket takes no more data once unsentBytesMax wait to be sent.
+	unsentBytesMax = 64 << 10
+	// A socket under smallSocketBytes holds no more than a healthy transfer needs. It may grow until smallSocketFactor
+	// times less is free, so that its site's hits are refused before they would be cut.
+	smallSocketBytes, smallSocketFactor = 256 << 10, 4
+)
 
 // SocketBuffers counts a connection's buffers toward the holder of its latest transfer. It implements share.Socket.
 // The zero value counts nothing.
@@ -21,14 +32,18 @@ type SocketBuffers struct {
 	socket syscall.RawConn
 	conn   share.Aborter
 
-	mu        sync.Mutex // taken before socketSet.mu and memoryShares.mu
-	holder    holder
-	bytes     int // at the last measurement
-	peakBytes int // since the buffers were last empty
-	isInUse   bool
-	isListed  bool // in the socketSet
-	hasGrown  bool // at the last measurement
-	wasEnded  bool // for its share
+	// mayEnd is set while the connection can carry no transfer but its holder's. It changes only with mu held.
+	mayEnd atomic.Bool
+
+	mu           sync.Mutex // taken before socketSet.mu and memoryShares.mu
+	holder       holder
+	bytes        int // at the last measurement
+	peakBytes    int // since the buffers were last empty
+	isInUse      bool
+	limitsUnsent bool
+	isListed     bool // in the socketSet
+	hasGrown     bool // at the last measurement
+	wasEnded     bool // for its share
 }
 
 // Init prepares the count. If the buffers outgrow a share, conn is aborted. Its unsent data must be discarded.
@@ -56,14 +71,47 @@ func (b *SocketBuffers) begin(h holder) {
 		b.holder = h
 	}
 	b.isInUse = true
+	b.mayEnd.Store(true)
 	b.setListed(true)
+	b.limitUnsent(b.socket != nil && b.gate.surveys.areCounted.Load())
+}
+
+// limitUnsent is called with b.mu held.
+func (b *SocketBuffers) limitUnsent(isLimited bool) {
+	if b.limitsUnsent == isLimited {
+		return
+	}
+	b.limitsUnsent = isLimited
+	limit := 0 // the kernel's default
+	if b.limitsUnsent {
+		limit = unsentBytesMax
+	}
+	_ = b.socket.Control(func(fd uintptr) { // a closed socket needs no limit
+		_ = unix.SetsockoptInt(int(fd), unix.SOL_TCP, unix.TCP_NOTSENT_LOWAT, limit) // unix sockets lack it
+	})
 }
 
 // Move implements share.Socket.
 func (b *SocketBuffers) Move(bytes int) { b.gate.recordSocketTraffic(bytes) }
 
 // End implements share.Socket.
-func (b *SocketBuffers) End() (wasEnded bool) {
+func (b *SocketBuffers) End() {
+	b.Spare()
+	b.leave()
+}
+
+// Spare keeps the connection from being aborted until the next transfer that counts. An engine calls it for each request,
+// because that may be another holder's.
+func (b *SocketBuffers) Spare() {
+	if b.mayEnd.Load() {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.mayEnd.Store(false)
+	}
+}
+
+// leave records the end of a transfer, and reports whether the connection has been aborted for its share.
+func (b *SocketBuffers) leave() (wasEnded bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.isInUse = false
@@ -110,14 +158,19 @@ func (b *SocketBuffers) setBytes(bytes int) {
 	b.bytes = bytes
 }
 
-// count records a measurement that was taken for h.
-func (b *SocketBuffers) count(h holder, bytes int) {
+// count records a measurement that was taken for h, and reports whether the buffers have grown.
+func (b *SocketBuffers) count(h holder, bytes int) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.isListed && b.holder == h {
-		b.setBytes(bytes)
-		b.setListed(b.isInUse || bytes > 0)
+	if !b.isListed || b.holder != h {
+		return false
 	}
+	if bytes > 0 { // the limit lasts until the next transfer, or all send buffers would refill at the same moment
+		b.limitUnsent(true)
+	}
+	b.setBytes(bytes)
+	b.setListed(b.isInUse || bytes > 0)
+	return b.hasGrown
 }
 
 func (b *SocketBuffers) currentHolder() holder {
@@ -131,20 +184,39 @@ func (b *SocketBuffers) currentHolder() holder {
 func (b *SocketBuffers) endIfOverShare(free int) (freed int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if !b.hasGrown || b.gate.decideSocketGrowth(b.holder, free) {
+	if b.bytes < smallSocketBytes && free > 0 {
+		free *= smallSocketFactor
+	}
+	if !b.hasGrown || !b.mayEnd.Load() || b.gate.decideSocketGrowth(b.holder, free) {
 		return 0
 	}
 	freed = b.bytes
 	b.wasEnded = true
 	b.conn.Abort()
 	b.setBytes(0)
+	b.setListed(false)
 	return freed
 }
 
 func (g *Gate) decideSocketGrowth(h holder, free int) bool {
 	g.memoryShares.mu.Lock()
 	defer g.memoryShares.mu.Unlock()
-	return g.decideGrowth(h, func(amounts) int { return free })
+	exhausted := 2 * g.memoryShares.measured.Reserve // the guard would close random connections right after this survey
+	return g.decideGrowth(h, func(amounts) int { return free }, exhausted)
+}
+
+// fitsSocketOfHit reports whether a large hit may fill its socket. Hits may take half of what growing buffers keep free,
+// so a site whose origin hangs still has its cached files.
+func (x *Exchange) fitsSocketOfHit() bool {
+	g := x.listener.Gate
+	if x.SocketBuffers == nil || !g.surveys.areCounted.Load() {
+		return true
+	}
+	s := &g.memoryShares
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	counted := amountsOf(&s.requests, g.Limits().checkedAs(holderOf(&x.Request)))
+	return s.holdsLittle(counted) || share.Allows((counted.client+counted.origin)/4, s.freeBytes())
 }
 
 // countSocket counts the client's socket toward the request, which has a handler or is a large hit.
@@ -157,7 +229,7 @@ func (x *Exchange) countSocket() {
 
 // leaveSocket is called when the exchange ends. It reports whether the connection was aborted for its share.
 func (x *Exchange) leaveSocket() bool {
-	wasEnded := x.usesSocket && x.SocketBuffers.End()
+	wasEnded := x.usesSocket && x.SocketBuffers.leave()
 	x.SocketBuffers, x.usesSocket = nil, false
 	return wasEnded
 }

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"edgecdn/cache"
 	"edgecdn/internal/machine"
 	"edgecdn/internal/share"
 	"edgecdn/request/message"
@@ -21,6 +22,8 @@ type fakeSocket struct {
 	bytes, measurements int
 	isAborted           bool
 }
+
+func (s *fakeSocket) Control(func(uintptr)) error { return nil }
 
 func (s *fakeSocket) Abort() { s.bytes, s.isAborted = 0, true }
 
@@ -95,7 +98,7 @@ func TestBurstOfSocketsIsEndedDownToItsShare(t *testing.T) {
 	}{
 		{"16/17 for an origin", true, false, 84},
 		{"a late measurement", true, true, 84},
-		{"one and a half reserves more for the only origin", false, false, 96},
+		{"two reserves more for the only origin", false, false, 98},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			f := newSocketFixture(t, tt.severalOrigins)
@@ -149,6 +152,61 @@ func TestOnlyGrowingSocketsOfALargeHolderAreEnded(t *testing.T) {
 	f.measure()
 	if !established[1].isAborted || countAborted(f.all) != 1 {
 		t.Errorf("%d sockets were ended, want only the growing socket of the large origin", countAborted(f.all))
+	}
+}
+
+func TestBurstCostsASmallerOriginNothing(t *testing.T) {
+	f := newSocketFixture(t, true)
+	steady := f.fill("b", 20)
+	f.fill("a", 200)
+	f.measure()
+	if countAborted(steady) != 0 || countAborted(f.all) == 0 {
+		t.Errorf("%d sockets were ended, and %d of the smaller origin; want only the larger origin's", countAborted(f.all), countAborted(steady))
+	}
+}
+
+func TestSocketsThatAreSparedBeyondTheirShare(t *testing.T) {
+	for name, tt := range map[string]struct {
+		change    func(*fakeSocket)
+		lowMemory bool
+		wantEnded bool
+	}{
+		"a large one":                      {func(*fakeSocket) {}, false, true},
+		"one whose response has ended":     {func(s *fakeSocket) { s.leave() }, false, true},
+		"one that has its next request":    {func(s *fakeSocket) { s.leave(); s.Spare() }, true, false},
+		"one in an origin's pool":          {func(s *fakeSocket) { s.End() }, true, false},
+		"a small one":                      {func(s *fakeSocket) { s.bytes = smallSocketBytes - 1 }, false, false},
+		"a small one, while memory is low": {func(s *fakeSocket) { s.bytes = smallSocketBytes - 1 }, true, true},
+	} {
+		f := newSocketFixture(t, true)
+		f.fill("a", 80)
+		f.measure()
+		f.fill("b", map[bool]int{false: 7, true: 11}[tt.lowMemory])
+		s := f.fill("a", 1)[0]
+		tt.change(s)
+		if f.measure(); s.isAborted != tt.wantEnded {
+			t.Errorf("%s: ended: %t, want %t", name, s.isAborted, tt.wantEnded)
+		}
+	}
+}
+
+func TestLargeHitsAreRefusedAfterGrowthHasEnded(t *testing.T) {
+	f := newSocketFixture(t, true)
+	f.hooks.Lookup = func(*message.Request) (cache.Hit, bool) {
+		return cache.Hit{Status: http.StatusOK, Length: smallHitBytes + 1}, true
+	}
+	isServed := func(host string) bool {
+		x := f.beginOver(message.HTTP1, http.MethodGet, host, "/", f.newVisitor())
+		x.SocketBuffers = &f.newSocket().SocketBuffers
+		return x.Decide() == SendHit
+	}
+	f.fill("a", 100)
+	if f.measure(); !isServed("a.test") {
+		t.Error("a hit was refused because its site's other transfers have been ended, want it served")
+	}
+	f.fill("b", 4)
+	if f.measure(); isServed("a.test") || !isServed("b.test") {
+		t.Error("want a hit refused only for the site that holds over 32 times what is free")
 	}
 }
 
@@ -226,26 +284,72 @@ func TestRequestEndedForItsSocketIsNotBlamedOnTheClient(t *testing.T) {
 	}
 }
 
-func TestKernelShowsASocketsUnreadAndUnsentData(t *testing.T) {
+func socketPair(t *testing.T) (sender, receiver net.Conn) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer listener.Close()
-	sender, err := net.Dial("tcp", listener.Addr().String())
-	if err != nil {
+	if sender, err = net.Dial("tcp", listener.Addr().String()); err != nil {
 		t.Fatal(err)
 	}
-	defer sender.Close()
-	receiver, err := listener.Accept()
-	if err != nil {
+	t.Cleanup(func() { sender.Close() })
+	if receiver, err = listener.Accept(); err != nil {
 		t.Fatal(err)
 	}
-	defer receiver.Close()
+	t.Cleanup(func() { receiver.Close() })
+	return sender, receiver
+}
+
+// fillSocket writes until the kernel has twice taken nothing.
+func fillSocket(c net.Conn) (written int) {
+	data := make([]byte, 64<<10)
+	for refusals := 0; refusals < 2; {
+		_ = NewSendQueue(c).socket.Control(func(fd uintptr) {
+			if n, _ := syscall.Write(int(fd), data); n > 0 {
+				written, refusals = written+n, 0
+			} else {
+				refusals++
+				time.Sleep(20 * time.Millisecond)
+			}
+		})
+	}
+	return written
+}
+
+func TestSendBuffersStaySmallWhileSocketsCount(t *testing.T) {
+	f := newSocketFixture(t, true)
+	sender, _ := socketPair(t)
+	socket := NewSendQueue(sender).socket
+	b := f.NewSocket(socket, nil)
+	defer b.Close()
+	for _, areCounted := range []bool{true, false} {
+		f.surveys.areCounted.Store(areCounted)
+		b.Begin(share.Holder[string]{Group: "a"})
+		fillSocket(sender)
+		if got := NewSendQueue(nil).memoryOf(socket); (got < smallSocketBytes) != areCounted {
+			t.Errorf("sockets count: %t: a full send buffer takes %d bytes, want it small only while they do", areCounted, got)
+		}
+	}
+}
+
+func TestTransferKeepsItsLimitWhenSocketsStopCounting(t *testing.T) {
+	f := newSocketFixture(t, true)
+	sockets := f.fill("a", 20)
+	f.measure()
+	for _, s := range sockets {
+		s.bytes = unsentBytesMax
+	}
+	if f.measure(); f.surveys.areCounted.Load() || !sockets[0].limitsUnsent {
+		t.Errorf("sockets count: %t; limited: %t; want a limit without a count", f.surveys.areCounted.Load(), sockets[0].limitsUnsent)
+	}
+}
+
+func TestKernelShowsASocketsUnreadAndUnsentData(t *testing.T) {
+	sender, receiver := socketPair(t)
 	memoryOf := func(c net.Conn) int { return NewSendQueue(nil).memoryOf(NewSendQueue(c).socket) }
 
-	_ = sender.SetWriteDeadline(time.Now().Add(200 * time.Millisecond))
-	written, _ := sender.Write(make([]byte, 64<<20)) // stops when both buffers are full
+	written := fillSocket(sender)
 	unsent, unread := memoryOf(sender), memoryOf(receiver)
 	if unread == 0 || unsent+unread < written || unsent+unread > 2*written {
 		t.Errorf("%d waiting bytes take %d and %d bytes, want a little more in all", written, unsent, unread)

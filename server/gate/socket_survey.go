@@ -5,6 +5,7 @@ package gate
 // running for a second, so the goroutines that move an origin's data also start one, well before the headroom is used up.
 
 import (
+	"cmp"
 	"maps"
 	"math"
 	"slices"
@@ -42,12 +43,12 @@ func (s *socketSet) list() []*SocketBuffers {
 // socketSurveys schedules the surveys.
 type socketSurveys struct {
 	trafficLeft atomic.Int64 // in bytes, until a survey is due
+	areCounted  atomic.Bool  // the last survey has left counts
 
-	mu         sync.Mutex // held during a survey, so that those who move data wait; taken before SocketBuffers.mu
-	memoryOf   func(syscall.RawConn) int
-	measured   machine.Headroom // the guard's latest measurement
-	areCounted bool             // the last survey has left counts
-	nextAt     time.Time
+	mu       sync.Mutex // held during a survey, so that those who move data wait; taken before SocketBuffers.mu
+	memoryOf func(syscall.RawConn) int
+	measured machine.Headroom // the guard's latest measurement
+	nextAt   time.Time
 }
 
 func (g *Gate) initSockets() {
@@ -75,7 +76,7 @@ func (g *Gate) CountSockets(measured machine.Headroom) (freed int64) {
 	defer s.mu.Unlock()
 	s.measured = measured
 	s.allowTraffic(measured.Bytes)
-	if !s.areCounted && !areNotable(measured.Sockets, measured.Bytes) {
+	if !s.areCounted.Load() && !areNotable(measured.Sockets, measured.Bytes) {
 		return 0
 	}
 	return g.surveySockets()
@@ -110,14 +111,17 @@ func (g *Gate) surveySockets() (freed int64) {
 		total += int64(sizes[i])
 	}
 	free := s.measured.Bytes - max(total-s.measured.Sockets, 0) // the buffers may have grown since the guard's measurement
-	s.areCounted = areNotable(total, free)
-	if !s.areCounted {
+	s.areCounted.Store(areNotable(total, free))
+	if !s.areCounted.Load() {
 		clear(sizes)
 	}
+	grown := map[group][]*SocketBuffers{}
 	for i, b := range sockets {
-		b.count(holders[i], sizes[i])
+		if h := holders[i]; b.count(h, sizes[i]) {
+			grown[h.Group] = append(grown[h.Group], b)
+		}
 	}
-	for _, b := range sockets {
+	for _, b := range g.largestOriginFirst(grown) {
 		free += int64(b.endIfOverShare(int(free)))
 	}
 	s.allowTraffic(free)
@@ -125,4 +129,16 @@ func (g *Gate) surveySockets() (freed int64) {
 	s.measured.Bytes += freed
 	s.measured.Sockets -= freed
 	return freed
+}
+
+// largestOriginFirst orders sockets so that an origin loses transfers only if ending those of larger origins was not enough.
+func (g *Gate) largestOriginFirst(byOrigin map[group][]*SocketBuffers) (ordered []*SocketBuffers) {
+	s := &g.memoryShares
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	larger := func(a, b group) int { return cmp.Compare(s.requests.HeldByGroup(b), s.requests.HeldByGroup(a)) }
+	for _, origin := range slices.SortedFunc(maps.Keys(byOrigin), larger) {
+		ordered = append(ordered, byOrigin[origin]...)
+	}
+	return ordered
 }

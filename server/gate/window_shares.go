@@ -22,14 +22,15 @@ func (g *Gate) GrowWindow(h share.Holder[string], bytes int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.requests.Take(grower, windowCount(bytes))
-	return g.decideGrowth(grower, s.freeForWindows)
+	overrun := s.measured.Reserve * 3 / 2 // halfway from the end of the reserve to the closing of connections
+	return g.decideGrowth(grower, s.freeForWindows, overrun)
 }
 
 // decideGrowth reports whether a transfer whose buffers have grown may continue, and counts it if not. free returns the
-// memory that is left for a holder. The caller must hold g.memoryShares.mu.
-func (g *Gate) decideGrowth(grower holder, free func(amounts) int) bool {
+// memory that is left for a holder. Once that is below -overrun, any large origin's transfers end. The caller must hold g.memoryShares.mu.
+func (g *Gate) decideGrowth(grower holder, free func(amounts) int, overrun int64) bool {
 	s := &g.memoryShares
-	allowed := s.allowsGrowth(g.Limits().checkedAs(grower), free) && !s.isNearlyExhausted(grower.Group, free)
+	allowed := s.allowsGrowth(g.Limits().checkedAs(grower), free) && !s.isNearlyExhausted(grower.Group, free, overrun)
 	if !allowed {
 		g.stats.WindowsEnded.Add(1)
 		if !s.isBystander(grower) {
@@ -71,11 +72,11 @@ func (s *memoryShares) holdsLittle(counted amounts) bool {
 	return max(counted.client, counted.origin) < max(shareBytesMin, forRequests/smallHolderDivisor)
 }
 
-// isNearlyExhausted reports whether an origin has taken half of what lies between the end of the reserve and the closing
-// of random connections. A node's only origin can get that far, and so can many small ones. The caller must hold s.mu.
-func (s *memoryShares) isNearlyExhausted(origin group, free func(amounts) int) bool {
+// isNearlyExhausted reports whether an origin has overrun the headroom, and so nears the closing of random
+// connections. A node's only origin can get that far, and so can many small ones. The caller must hold s.mu.
+func (s *memoryShares) isNearlyExhausted(origin group, free func(amounts) int, overrun int64) bool {
 	counted := amountsOf(&s.requests, holder{Group: origin})
-	return counted.origin >= shareBytesMin && free(counted) < -int(s.measured.Reserve*3/2)
+	return counted.origin >= shareBytesMin && free(counted) < -int(overrun)
 }
 
 // openUploadWindow prepares the count of a request that gets a handler.
