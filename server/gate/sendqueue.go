@@ -61,7 +61,16 @@ func (q *SendQueue) FreeBytes() int {
 	}
 	info := (*[unix.SK_MEMINFO_VARS]int32)(unsafe.Pointer(&q.result))
 	used := max(info[unix.SK_MEMINFO_WMEM_QUEUED], info[unix.SK_MEMINFO_WMEM_ALLOC]) // TCP, unix sockets
-	return int(max(info[unix.SK_MEMINFO_SNDBUF]-used, 0)) / 4 * 3                    // the kernel also counts its overhead
+	free := int(max(info[unix.SK_MEMINFO_SNDBUF]-used, 0)) / 4 * 3                   // the kernel also counts its overhead
+	if free > unsentBytesMax && q.isKeptSmall() {
+		return unsentBytesMax
+	}
+	return free
+}
+
+// isKeptSmall reports whether socket_shares.go has limited the socket's unsent data.
+func (q *SendQueue) isKeptSmall() bool {
+	return q.readSocketOption(unix.SOL_TCP, unix.TCP_NOTSENT_LOWAT) && *(*int32)(unsafe.Pointer(&q.result)) == unsentBytesMax
 }
 
 // memoryOf makes q the queue of another socket, and returns the memory that this socket's unread and unacknowledged

@@ -2,12 +2,11 @@ package gate
 
 // socket_shares.go counts the kernel's buffers of HTTP/1.1 connections, to clients and to origins. HTTP/1.1 has no window
 // of its own, so the data of a transfer that falls behind waits there. The rule is that of window_shares.go: only a
-// transfer whose buffers grow is ended. Before that, the send buffers are kept from growing, which harms no transfer.
+// transfer whose buffers grow is ended. Before that, the send buffers are kept from growing.
 // socket_survey.go decides when the buffers count.
 
 import (
 	"sync"
-	"sync/atomic"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -31,9 +30,6 @@ type SocketBuffers struct {
 	gate   *Gate
 	socket syscall.RawConn
 	conn   share.Aborter
-
-	// mayEnd is set while the connection can carry no transfer but its holder's. It changes only with mu held.
-	mayEnd atomic.Bool
 
 	mu           sync.Mutex // taken before socketSet.mu and memoryShares.mu
 	holder       holder
@@ -71,21 +67,19 @@ func (b *SocketBuffers) begin(h holder) {
 		b.holder = h
 	}
 	b.isInUse = true
-	b.mayEnd.Store(true)
 	b.setListed(true)
-	b.limitUnsent(b.socket != nil && b.gate.surveys.areCounted.Load())
+	isCounted := b.socket != nil && b.gate.surveys.areCounted.Load()
+	switch {
+	case isCounted && !b.limitsUnsent:
+		b.limitUnsent(unsentBytesMax)
+	case !isCounted && b.limitsUnsent:
+		b.limitUnsent(0)
+	}
 }
 
-// limitUnsent is called with b.mu held.
-func (b *SocketBuffers) limitUnsent(isLimited bool) {
-	if b.limitsUnsent == isLimited {
-		return
-	}
-	b.limitsUnsent = isLimited
-	limit := 0 // the kernel's default
-	if b.limitsUnsent {
-		limit = unsentBytesMax
-	}
+// limitUnsent restores the kernel's default if limit is 0. The caller must hold b.mu.
+func (b *SocketBuffers) limitUnsent(limit int) {
+	b.limitsUnsent = limit > 0
 	_ = b.socket.Control(func(fd uintptr) { // a closed socket needs no limit
 		_ = unix.SetsockoptInt(int(fd), unix.SOL_TCP, unix.TCP_NOTSENT_LOWAT, limit) // unix sockets lack it
 	})
@@ -95,20 +89,7 @@ func (b *SocketBuffers) limitUnsent(isLimited bool) {
 func (b *SocketBuffers) Move(bytes int) { b.gate.recordSocketTraffic(bytes) }
 
 // End implements share.Socket.
-func (b *SocketBuffers) End() {
-	b.Spare()
-	b.leave()
-}
-
-// Spare keeps the connection from being aborted until the next transfer that counts. An engine calls it for each request,
-// because that may be another holder's.
-func (b *SocketBuffers) Spare() {
-	if b.mayEnd.Load() {
-		b.mu.Lock()
-		defer b.mu.Unlock()
-		b.mayEnd.Store(false)
-	}
-}
+func (b *SocketBuffers) End() { b.leave() }
 
 // leave records the end of a transfer, and reports whether the connection has been aborted for its share.
 func (b *SocketBuffers) leave() (wasEnded bool) {
@@ -165,8 +146,10 @@ func (b *SocketBuffers) count(h holder, bytes int) bool {
 	if !b.isListed || b.holder != h {
 		return false
 	}
-	if bytes > 0 { // the limit lasts until the next transfer, or all send buffers would refill at the same moment
-		b.limitUnsent(true)
+	// The limit lasts until the next transfer, or all send buffers would refill at the same moment.
+	if bytes > 0 && !b.limitsUnsent {
+		// A write continues once half of the limit is left. A lower limit would lengthen that wait, up to a timeout.
+		b.limitUnsent(max(unsentBytesMax, bytes*4/3))
 	}
 	b.setBytes(bytes)
 	b.setListed(b.isInUse || bytes > 0)
@@ -180,6 +163,7 @@ func (b *SocketBuffers) currentHolder() holder {
 }
 
 // endIfOverShare aborts the connection if its buffers have grown beyond a share, and returns the bytes that this frees.
+// A connection that is not in use may already carry the next request, which can be another holder's.
 // free is the headroom. It is measured and not estimated, because the kernel's count includes no garbage.
 func (b *SocketBuffers) endIfOverShare(free int) (freed int) {
 	b.mu.Lock()
@@ -187,7 +171,7 @@ func (b *SocketBuffers) endIfOverShare(free int) (freed int) {
 	if b.bytes < smallSocketBytes && free > 0 {
 		free *= smallSocketFactor
 	}
-	if !b.hasGrown || !b.mayEnd.Load() || b.gate.decideSocketGrowth(b.holder, free) {
+	if !b.hasGrown || !b.isInUse || b.gate.decideSocketGrowth(b.holder, free) {
 		return 0
 	}
 	freed = b.bytes
@@ -198,11 +182,12 @@ func (b *SocketBuffers) endIfOverShare(free int) (freed int) {
 	return freed
 }
 
+// decideSocketGrowth is called during a survey.
 func (g *Gate) decideSocketGrowth(h holder, free int) bool {
 	g.memoryShares.mu.Lock()
 	defer g.memoryShares.mu.Unlock()
-	exhausted := 2 * g.memoryShares.measured.Reserve // the guard would close random connections right after this survey
-	return g.decideGrowth(h, func(amounts) int { return free }, exhausted)
+	overrun := g.surveys.measured.Reserve * 7 / 4 // random connections are closed at two reserves
+	return g.decideGrowth(h, func(amounts) int { return free }, overrun)
 }
 
 // fitsSocketOfHit reports whether a large hit may fill its socket. Hits may take half of what growing buffers keep free,
@@ -216,7 +201,7 @@ func (x *Exchange) fitsSocketOfHit() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	counted := amountsOf(&s.requests, g.Limits().checkedAs(holderOf(&x.Request)))
-	return s.holdsLittle(counted) || share.Allows((counted.client+counted.origin)/4, s.freeBytes())
+	return s.holdsLittle(counted) || share.Allows((counted.client+counted.origin)/4, int(s.measured.Bytes))
 }
 
 // countSocket counts the client's socket toward the request, which has a handler or is a large hit.

@@ -98,7 +98,7 @@ func TestBurstOfSocketsIsEndedDownToItsShare(t *testing.T) {
 	}{
 		{"16/17 for an origin", true, false, 84},
 		{"a late measurement", true, true, 84},
-		{"two reserves more for the only origin", false, false, 98},
+		{"7/4 of the reserve more for the only origin", false, false, 97},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			f := newSocketFixture(t, tt.severalOrigins)
@@ -172,9 +172,7 @@ func TestSocketsThatAreSparedBeyondTheirShare(t *testing.T) {
 		wantEnded bool
 	}{
 		"a large one":                      {func(*fakeSocket) {}, false, true},
-		"one whose response has ended":     {func(s *fakeSocket) { s.leave() }, false, true},
-		"one that has its next request":    {func(s *fakeSocket) { s.leave(); s.Spare() }, true, false},
-		"one in an origin's pool":          {func(s *fakeSocket) { s.End() }, true, false},
+		"one whose transfer has ended":     {func(s *fakeSocket) { s.End() }, true, false},
 		"a small one":                      {func(s *fakeSocket) { s.bytes = smallSocketBytes - 1 }, false, false},
 		"a small one, while memory is low": {func(s *fakeSocket) { s.bytes = smallSocketBytes - 1 }, true, true},
 	} {
@@ -326,6 +324,9 @@ func TestSendBuffersStaySmallWhileSocketsCount(t *testing.T) {
 	for _, areCounted := range []bool{true, false} {
 		f.surveys.areCounted.Store(areCounted)
 		b.Begin(share.Holder[string]{Group: "a"})
+		if free := NewSendQueue(sender).FreeBytes(); areCounted && free > unsentBytesMax {
+			t.Errorf("a limited socket has room for %d bytes, want at most %d", free, unsentBytesMax)
+		}
 		fillSocket(sender)
 		if got := NewSendQueue(nil).memoryOf(socket); (got < smallSocketBytes) != areCounted {
 			t.Errorf("sockets count: %t: a full send buffer takes %d bytes, want it small only while they do", areCounted, got)

@@ -6,7 +6,9 @@ import (
 	"net/http"
 	"syscall"
 	"testing"
+	"time"
 
+	"edgecdn/internal/machine"
 	"edgecdn/server/gate"
 )
 
@@ -23,4 +25,30 @@ func TestAbortForAShareDoesNotWaitForTheSocket(t *testing.T) {
 			t.Errorf("the client got %v, want a reset", err)
 		}
 	})
+}
+
+func TestUnreadResponsesAreResetWhenMemoryIsExhausted(t *testing.T) {
+	const downloadsMax = 300
+	failed := make(chan struct{}, downloadsMax)
+	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {
+		for data := make([]byte, 64<<10); r.URL.Path == "/endless"; {
+			if _, err := w.Write(data); err != nil {
+				failed <- struct{}{}
+				return
+			}
+		}
+	}})
+	idle := e.dial()
+	idle.get("/")
+	exhausted := machine.Headroom{Bytes: -100 << 20, IncludesSockets: true, Sockets: 100 << 20}
+	for downloads := 0; e.gate.Stats().WindowsEnded.Load() == 0; downloads++ {
+		if downloads == downloadsMax {
+			t.Fatalf("none of %d unread responses was ended", downloads)
+		}
+		e.dial().send("GET /endless HTTP/1.1\r\nHost: a.test\r\n\r\n")
+		time.Sleep(10 * time.Millisecond)
+		e.gate.CountSockets(exhausted)
+	}
+	<-failed
+	idle.get("/") // an idle connection of the same client and origin stays open
 }
