@@ -331,10 +331,23 @@ func (r *comboRound) fillBuffers(turns chan<- struct{}, count int, inSockets boo
 		}
 	}
 	if inSockets {
-		time.Sleep(time.Second) // lets unlimited buffers take the neighbour's memory; a correct node passes without it
+		r.awaitStalledOrigins()
 		return
 	}
 	eventually(r.t, "a transfer is ended for its share", isEnded)
+}
+
+// awaitStalledOrigins waits until the buffers are full, so that no more data moves to or from any origin.
+func (r *comboRound) awaitStalledOrigins() {
+	const quiet = 500 * time.Millisecond
+	moved, movedAt := 0.0, time.Now()
+	eventually(r.t, "all transfers have stalled", func() bool {
+		n := r.nodes[0].node
+		if now := metricSum(r.t, n, "edge_origin_sent_bytes_total") + metricSum(r.t, n, "edge_origin_received_bytes_total"); now > moved+diskBodyBytes {
+			moved, movedAt = now, time.Now()
+		}
+		return moved > 0 && time.Since(movedAt) > quiet
+	})
 }
 
 // stallUploads starts uploads whose bodies never arrive, until their client is refused for its share.

@@ -9,6 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"edgecdn/cache"
 	"edgecdn/internal/machine"
 	"edgecdn/internal/share"
@@ -308,7 +310,7 @@ func fillSocket(c net.Conn) (written int) {
 				written, refusals = written+n, 0
 			} else {
 				refusals++
-				time.Sleep(20 * time.Millisecond)
+				_, _ = unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLOUT}}, 20)
 			}
 		})
 	}

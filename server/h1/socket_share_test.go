@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"syscall"
 	"testing"
-	"time"
 
 	"edgecdn/internal/machine"
 	"edgecdn/server/gate"
@@ -29,14 +28,18 @@ func TestAbortForAShareDoesNotWaitForTheSocket(t *testing.T) {
 
 func TestUnreadResponsesAreResetWhenMemoryIsExhausted(t *testing.T) {
 	const downloadsMax = 300
-	failed := make(chan struct{}, downloadsMax)
+	begun, failed := make(chan struct{}), make(chan struct{}, downloadsMax)
 	e := start(t, setup{handler: func(w http.ResponseWriter, r *http.Request) {
-		for data := make([]byte, 64<<10); r.URL.Path == "/endless"; {
-			if _, err := w.Write(data); err != nil {
-				failed <- struct{}{}
-				return
-			}
+		if r.URL.Path != "/endless" {
+			return
 		}
+		data := make([]byte, 64<<10)
+		_, err := w.Write(data)
+		begun <- struct{}{}
+		for err == nil {
+			_, err = w.Write(data)
+		}
+		failed <- struct{}{}
 	}})
 	idle := e.dial()
 	idle.get("/")
@@ -46,7 +49,7 @@ func TestUnreadResponsesAreResetWhenMemoryIsExhausted(t *testing.T) {
 			t.Fatalf("none of %d unread responses was ended", downloads)
 		}
 		e.dial().send("GET /endless HTTP/1.1\r\nHost: a.test\r\n\r\n")
-		time.Sleep(10 * time.Millisecond)
+		<-begun
 		e.gate.CountSockets(exhausted)
 	}
 	<-failed

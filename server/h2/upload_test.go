@@ -64,11 +64,19 @@ func TestUploadThatOutgrowsItsShareIsReset(t *testing.T) {
 	}})
 	e.gate.SetMemoryHeadroom(machine.Headroom{Bytes: 14 << 20})
 	var reset []uint32
-	var w *rawConn
-	for range connections {
-		w = e.dial(t)
+	var clients []*rawConn
+	for range connections { // all are admitted first, because an upload beyond the share would get 503
+		w := e.dial(t)
 		for id := uint32(1); id < 2*streamsEach; id += 2 {
 			w.post(id, "/", "content-length", "20000000")
+		}
+		rawFrame(http2.FramePing, 0, 0, make([]byte, 8)...)(w)
+		readUntil(w, func(*http2.PingFrame) bool { return true })
+		clients = append(clients, w)
+	}
+	var w *rawConn
+	for _, w = range clients {
+		for id := uint32(1); id < 2*streamsEach; id += 2 {
 			for range streamWindow / frameBytesMax {
 				rawFrame(http2.FrameData, 0, id, make([]byte, frameBytesMax)...)(w)
 			}
