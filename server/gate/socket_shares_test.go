@@ -232,6 +232,15 @@ func TestSocketsAreMeasuredOnlyWhileTheyMatter(t *testing.T) {
 	}
 }
 
+func TestExhaustedNodeDoesNotWaitForItsNextSurvey(t *testing.T) {
+	f := newSocketFixture(t, true)
+	f.surveys.nextAt = time.Now().Add(time.Hour)
+	f.fill("a", 200)
+	if freed := f.CountSockets(f.headroom()); freed == 0 {
+		t.Error("no socket was ended, so the guard would close random connections")
+	}
+}
+
 // The guard does not run, as in a burst on a node that lacks CPU.
 func TestThoseWhoMoveDataEndABurst(t *testing.T) {
 	for includesSockets, want := range map[bool]int{true: 84, false: 200} {

@@ -79,6 +79,9 @@ func (g *Gate) CountSockets(measured machine.Headroom) (freed int64) {
 	if !s.areCounted.Load() && !areNotable(measured.Sockets, measured.Bytes) {
 		return 0
 	}
+	if measured.Bytes < -measured.Reserve { // the guard may be about to close random connections
+		s.nextAt = time.Time{}
+	}
 	return g.surveySockets()
 }
 
