@@ -3,7 +3,6 @@ package e2e
 // A round of the combination test in which one site's HTTP/1.1 transfers fill the kernel's socket buffers.
 
 import (
-	"context"
 	"fmt"
 	"os"
 	"os/exec"
@@ -11,9 +10,9 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
-	"sync"
+	"sync/atomic"
+	"syscall"
 	"testing"
-	"time"
 )
 
 // runSocketShares lets a site's downloads and then its uploads outgrow its share of the memory.
@@ -85,17 +84,11 @@ func (n *node) countSocketBuffers(t *testing.T, group string, limit int) {
 	writeFile(t, filepath.Join(dir, "memory.max"), strconv.Itoa(limit))
 	writeFile(t, filepath.Join(dir, "cgroup"), "0::/\n")
 	anonymous := regexp.MustCompile(`total_rss (\d+)`)
-	update := func() {
+	serveFreshFile(t, filepath.Join(dir, "memory.stat"), func() string {
 		stat, _ := os.ReadFile(filepath.Join(group, "memory.stat"))
 		sockets, _ := os.ReadFile(filepath.Join(group, "memory.kmem.tcp.usage_in_bytes"))
-		next := filepath.Join(dir, "next")
-		must(0, os.WriteFile(next, fmt.Appendf(nil, "anon %s\nsock %s", anonymous.FindSubmatch(stat)[1], sockets), 0o644))
-		must(0, os.Rename(next, filepath.Join(dir, "memory.stat")))
-	}
-	update()
-	var updating sync.WaitGroup
-	updating.Go(func() { repeatUntilDone(t.Context(), 10*time.Millisecond, update) })
-	t.Cleanup(updating.Wait)
+		return fmt.Sprintf("anon %s\nsock %s", anonymous.FindSubmatch(stat)[1], sockets)
+	})
 
 	script := filepath.Join(dir, "edge")
 	noError(t, os.WriteFile(script, fmt.Appendf(nil, `#!/bin/sh
@@ -104,13 +97,25 @@ exec unshare -m sh -c 'mount --bind "$0" /sys/fs/cgroup && mount --bind "$0/cgro
 	n.program = script
 }
 
-func repeatUntilDone(ctx context.Context, interval time.Duration, do func()) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(interval):
-			do()
+// serveFreshFile creates a file whose text is computed for each reader, as the kernel's is. A copy that is updated
+// periodically would still show the buffers of sockets that have just been reset.
+func serveFreshFile(t *testing.T, path string, text func() string) {
+	noError(t, syscall.Mkfifo(path, 0o644))
+	var isStopped atomic.Bool
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		for !isStopped.Load() {
+			pipe := must(os.OpenFile(path, os.O_WRONLY, 0)) // waits for a reader
+			must(0, syscall.Mkfifo(path+".next", 0o644))
+			must(0, os.Rename(path+".next", path))
+			_, _ = pipe.WriteString(text()) // the reader may have left
+			pipe.Close()
 		}
-	}
+	}()
+	t.Cleanup(func() {
+		isStopped.Store(true)
+		defer must(os.OpenFile(path, os.O_RDWR, 0)).Close() // ends the wait for a reader
+		<-done
+	})
 }
