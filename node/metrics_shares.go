@@ -17,7 +17,9 @@ type sharedResource string
 const (
 	sharedHandlers          sharedResource = "handlers"
 	sharedLasting           sharedResource = "lasting"
+	sharedConnections       sharedResource = "connections"
 	sharedMemory            sharedResource = "memory"
+	sharedTCPMemory         sharedResource = "tcp_memory"
 	sharedUnreadResponses   sharedResource = "unread_responses"
 	sharedPeerRequests      sharedResource = "peer_requests"
 	sharedWriteBuffers      sharedResource = "write_buffers"
@@ -85,6 +87,8 @@ func (n *node) wholeShareSamples(emit emitter, zeros bool) {
 	gateStats := n.server.Stats().Gate
 	emitResource(sharedHandlers, &gateStats.HandlerShares)
 	emitResource(sharedLasting, &gateStats.LastingShares)
+	emitResource(sharedConnections, &gateStats.ConnectionShares)
+	emitResource(sharedTCPMemory, &gateStats.TCPMemoryShares)
 	if n.cluster != nil {
 		emitResource(sharedPeerRequests, &n.peers.Stats().Shares)
 	}

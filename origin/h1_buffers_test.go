@@ -18,7 +18,8 @@ import (
 
 // recordedSocket is the count of one connection.
 type recordedSocket struct {
-	conn share.Aborter
+	share.Socket // for the methods that origins do not call
+	conn         share.Aborter
 
 	mu                sync.Mutex
 	holders           []share.Holder[string]

@@ -79,10 +79,11 @@ func TestFrameScannerCountsPayloadsHoweverTheyAreSplit(t *testing.T) {
 
 // windowMemory records what each client holds, and allows each up to limit bytes.
 type windowMemory struct {
-	limit   int
-	mu      sync.Mutex
-	held    map[uint64]int
-	sockets chan *recordedSocket // of HTTP/1.1 connections
+	share.Admitter // origins admit nothing
+	limit          int
+	mu             sync.Mutex
+	held           map[uint64]int
+	sockets        chan *recordedSocket // of HTTP/1.1 connections
 }
 
 func (m *windowMemory) GrowWindow(h share.Holder[string], bytes int) bool {

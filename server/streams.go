@@ -17,9 +17,9 @@ type Streams interface {
 	HasNames() bool
 	// HandlesHost reports whether TLS connections for a host go to a stream.
 	HandlesHost(host string) bool
-	// HandlerForHello returns a function that serves the connection until it ends, or nil to leave it
-	// to the HTTP engines.
-	HandlerForHello(hello *tls.ClientHelloInfo) func(socket net.Conn, read []byte)
+	// HandlerForHello returns a stream's name and a function that serves the connection until it ends.
+	// The function is nil to leave the connection to the HTTP engines.
+	HandlerForHello(hello *tls.ClientHelloInfo) (stream string, serve func(socket net.Conn, read []byte))
 	// Shutdown lets sessions finish until ctx is done, and returns when all have ended.
 	Shutdown(ctx context.Context)
 }
@@ -36,16 +36,22 @@ func (c *conn) isClaimedByStream() bool {
 	return c.streamHandover != nil && c.streamHandover.serve != nil
 }
 
-// offerToStreams lets a stream claim the connection, and reports whether one did.
-func (s *Server) offerToStreams(hello *tls.ClientHelloInfo) bool {
+// offerToStreams lets a stream claim the connection. If one does, the result ends the handshake.
+func (s *Server) offerToStreams(hello *tls.ClientHelloInfo) error {
 	c, ok := hello.Conn.(*conn)
 	if !ok || c.streamHandover == nil {
-		return false
+		return nil
 	}
-	if c.streamHandover.serve = s.streams.HandlerForHello(hello); !c.isClaimedByStream() {
+	stream, serve := s.streams.HandlerForHello(hello)
+	switch {
+	case serve == nil:
 		c.streamHandover = nil
+		return nil
+	case !c.admission.AdmitStream(stream):
+		return refuseForShare(hello)
 	}
-	return c.isClaimedByStream()
+	c.streamHandover.serve = serve
+	return errClaimedByStream
 }
 
 // serveStream passes the connection to the stream that claimed it, and calls done when it has ended.

@@ -12,8 +12,14 @@ import (
 // for the data directory, the cluster and the admin API.
 const FilesReserveDivisor = 16
 
+// FilesUnlimited is the number of free file descriptors if no limit applies.
+const FilesUnlimited = 1 << 27
+
 // FileIsReserved reports whether a new file descriptor is in the reserve.
-func FileIsReserved(fd uintptr) bool { return isNearLimit(FilesReserveDivisor, fd) }
+func FileIsReserved(fd uintptr) bool { return FreeFiles(fd) <= 0 }
+
+// FreeFiles returns how many file descriptors were left outside the reserve when a new one was opened, at most.
+func FreeFiles(fd uintptr) int { return filesBefore(FilesReserveDivisor, fd) }
 
 // AdmitOriginFile fails with EMFILE, and increments refused, if a file that was just opened to serve a
 // response is in the part of the reserve that origins may not use.
@@ -28,7 +34,7 @@ func AdmitOriginFile(file *os.File, refused *atomic.Uint64) error {
 // AdmitOriginSocket is AdmitOriginFile for a socket that is about to connect.
 func AdmitOriginSocket(raw syscall.RawConn, refused *atomic.Uint64) (err error) {
 	_ = raw.Control(func(fd uintptr) { // a closed file fails later
-		if isNearLimit(2*FilesReserveDivisor, fd) {
+		if filesBefore(2*FilesReserveDivisor, fd) <= 0 {
 			refused.Add(1)
 			err = syscall.EMFILE
 		}
@@ -36,19 +42,23 @@ func AdmitOriginSocket(raw syscall.RawConn, refused *atomic.Uint64) (err error) 
 	return err
 }
 
-// isNearLimit reports whether a new file descriptor is in the last 1/share of the open file limit. The
+// filesBefore returns the distance from a new file descriptor to the last 1/share of the open file limit. The
 // kernel assigns the lowest free number, so all lower descriptors are in use.
-func isNearLimit(share uint64, fd uintptr) bool {
+func filesBefore(share uint64, fd uintptr) int {
 	var limit syscall.Rlimit
-	return syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) == nil && uint64(fd) >= limit.Cur-limit.Cur/share
+	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) != nil {
+		return FilesUnlimited
+	}
+	return int(min(limit.Cur-limit.Cur/share, FilesUnlimited)) - int(fd)
 }
 
-// SocketIsReserved is FileIsReserved for a new connection.
-func SocketIsReserved(c net.Conn) (reserved bool) {
+// FreeFilesAfter is FreeFiles for a new connection.
+func FreeFilesAfter(c net.Conn) int {
+	free := FilesUnlimited
 	if socket, ok := c.(syscall.Conn); ok {
 		if raw, err := socket.SyscallConn(); err == nil {
-			_ = raw.Control(func(fd uintptr) { reserved = FileIsReserved(fd) }) // a closed socket fails later
+			_ = raw.Control(func(fd uintptr) { free = FreeFiles(fd) }) // a closed socket fails later
 		}
 	}
-	return reserved
+	return free
 }

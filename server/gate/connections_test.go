@@ -33,8 +33,8 @@ func TestHandshakeRateLimit(t *testing.T) {
 		if n := g.stats.ConnectionsRefused[TooManyHandshakesPerSecond].Load(); n != 85 {
 			t.Errorf("%d refused are counted, want 85", n)
 		}
-		if c := g.Connections; c.openCount+c.activeHandshakes+len(c.connsByAddress)+len(c.countsByNetwork) != 0 {
-			t.Errorf("%d connections, %d handshakes, %v and %v are left", c.openCount, c.activeHandshakes, c.connsByAddress, c.countsByNetwork)
+		if c := g.Connections; c.OpenCount()+c.activeHandshakes+len(c.connsByAddress)+len(c.countsByNetwork) != 0 {
+			t.Errorf("%d connections, %d handshakes, %v and %v are left", c.OpenCount(), c.activeHandshakes, c.connsByAddress, c.countsByNetwork)
 		}
 	})
 }

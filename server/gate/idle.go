@@ -40,13 +40,16 @@ func (r *Connections) IdleTimeout(used bool) IdleTimeout {
 // that limits.connections or its memory without the reserve allows. That does not apply while it has more than
 // the reserve allows too: a client that lost its connection then could not open another.
 func (r *Connections) updateCrowded() {
-	open, fitting := int64(r.openCount), r.gate.memoryLimits.connections.Load()
+	open, fitting := r.openCount.Load(), r.gate.memoryLimits.connections.Load()
 	allowed := min(int64(r.gate.Limits().Connections), r.gate.memoryLimits.connectionsWithoutReserve.Load())
 	r.crowded.Store(4*open > 3*allowed && open <= fitting)
+	if r.gate.Limits().dividesNode() {
+		allowed -= allowed / 17 // beyond that, one site's new visitors are refused
+	}
 	r.nearlyFull.Store(16*open > 15*allowed && open <= fitting)
 }
 
-// NearlyFull reports whether a crowded node has less than a sixteenth of its connections left. Only then do
+// NearlyFull reports whether a crowded node has less than a sixteenth of one site's connections left. Only then do
 // HTTP/1.1 connections make way, because a request that meets their close is lost.
 func (r *Connections) NearlyFull() bool { return r.nearlyFull.Load() }
 

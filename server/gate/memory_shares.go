@@ -36,10 +36,11 @@ type memoryShares struct {
 	mu       sync.Mutex
 	requests share.Ledger[group]
 	// uploads has the windows of request bodies. Most never fill, so they limit only their client's further uploads.
-	uploads  share.Ledger[group]
-	floor    reserveFloor
-	measured machine.Headroom
-	settled  recentMinimum // of requests.Used()
+	uploads     share.Ledger[group]
+	connections connectionLedgers
+	floor       reserveFloor
+	measured    machine.Headroom
+	settled     recentMinimum // of requests.Used()
 }
 
 // recentMinimum is the least that an amount has been in this period of settleTime and in the previous one.
@@ -100,6 +101,11 @@ func amountsOf(ledger *share.Ledger[group], h holder) amounts {
 	return amounts{ledger.HeldBy(h.Client), ledger.HeldByGroup(h.Group), ledger.Used()}
 }
 
+// countedFor returns the amounts that decide on h's next request. The caller must hold s.mu.
+func (s *memoryShares) countedFor(h holder) amounts {
+	return s.withConnections(amountsOf(&s.requests, h), h.Group)
+}
+
 // weigh returns what a client and its origin hold, and what is free for them. held is 0 if both hold little.
 // The caller must hold s.mu.
 func (s *memoryShares) weigh(counted amounts) (held, free int) {
@@ -126,6 +132,26 @@ func (s *memoryShares) weigh(counted amounts) (held, free int) {
 func (s *memoryShares) allows(counted amounts) bool {
 	held, free := s.weigh(counted)
 	return held == 0 || share.Allows(held, free)
+}
+
+// Admit implements share.Admitter. The caller counts a refusal.
+func (g *Gate) Admit(h share.Holder[string], bytes int) bool {
+	s := &g.memoryShares
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !g.fitsTCPMemory(fromOutside(h).Group) || !s.allows(s.countedFor(g.Limits().checkedInMemoryAs(fromOutside(h)))) {
+		return false
+	}
+	s.requests.Take(fromOutside(h), bytes)
+	return true
+}
+
+// Release implements share.Admitter.
+func (g *Gate) Release(h share.Holder[string], bytes int) {
+	s := &g.memoryShares
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.requests.Release(fromOutside(h), bytes)
 }
 
 // admitMemory counts the request until releaseMemory, if the verdict is share.Allowed. A request beyond its
@@ -155,7 +181,7 @@ func (x *Exchange) takeMemory(limits *Limits) (inShare, ok bool) {
 	upload := x.firstUploadBytes()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	counted := amountsOf(&s.requests, limits.checkedAs(x.holder))
+	counted := s.countedFor(limits.checkedInMemoryAs(x.holder))
 	inShare = s.allows(counted)
 	if upload > 0 {
 		// The reserve would admit an upload beyond its share, only for it to be ended once its buffers fill.

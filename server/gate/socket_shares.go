@@ -1,9 +1,9 @@
 package gate
 
-// socket_shares.go counts the kernel's buffers of HTTP/1.1 connections, to clients and to origins. HTTP/1.1 has no window
-// of its own, so the data of a transfer that falls behind waits there. The rule is that of window_shares.go: only a
-// transfer whose buffers grow is ended. Before that, the send buffers are kept from growing.
-// socket_survey.go decides when the buffers count.
+// socket_shares.go counts the kernel's buffers of layer 4 sessions and of HTTP/1.1 connections to clients, origins and
+// other nodes. They have no window of their own, so the data of a transfer that falls behind waits there. The rule is that
+// of window_shares.go: only a transfer whose buffers grow is ended. Before that, the send buffers are kept from growing.
+// socket_survey.go decides when the buffers count, and socket_closing.go continues the count after a close.
 
 import (
 	"sync"
@@ -55,11 +55,10 @@ func (g *Gate) NewSocket(socket syscall.RawConn, conn share.Aborter) share.Socke
 }
 
 // Begin implements share.Socket.
-func (b *SocketBuffers) Begin(h share.Holder[string]) {
-	b.begin(holder{Client: h.Client, Group: group{origin: h.Group}})
-}
+func (b *SocketBuffers) Begin(h share.Holder[string]) { b.begin(fromOutside(h)) }
 
 func (b *SocketBuffers) begin(h holder) {
+	b.gate.recordTCPTransfer()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if h != b.holder {
@@ -68,11 +67,11 @@ func (b *SocketBuffers) begin(h holder) {
 	}
 	b.isInUse = true
 	b.setListed(true)
-	isCounted := b.socket != nil && b.gate.surveys.areCounted.Load()
+	mustBeSmall := b.socket != nil && (b.gate.surveys.areCounted.Load() || b.gate.tcpShares.isScarce.Load())
 	switch {
-	case isCounted && !b.limitsUnsent:
+	case mustBeSmall && !b.limitsUnsent:
 		b.limitUnsent(unsentBytesMax)
-	case !isCounted && b.limitsUnsent:
+	case !mustBeSmall && b.limitsUnsent:
 		b.limitUnsent(0)
 	}
 }
@@ -139,12 +138,17 @@ func (b *SocketBuffers) setBytes(bytes int) {
 	b.bytes = bytes
 }
 
-// count records a measurement that was taken for h, and reports whether the buffers have grown.
-func (b *SocketBuffers) count(h holder, bytes int) bool {
+// count records a measurement that was taken for h, and reports whether the buffers have grown. Unless areCounted is
+// set, it only ends the earlier count.
+func (b *SocketBuffers) count(h holder, bytes int, areCounted bool) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if !b.isListed || b.holder != h {
 		return false
+	}
+	b.setListed(b.isInUse || bytes > 0)
+	if !areCounted {
+		bytes = 0
 	}
 	// The limit lasts until the next transfer, or all send buffers would refill at the same moment.
 	if bytes > 0 && !b.limitsUnsent {
@@ -152,7 +156,6 @@ func (b *SocketBuffers) count(h holder, bytes int) bool {
 		b.limitUnsent(max(unsentBytesMax, bytes*4/3))
 	}
 	b.setBytes(bytes)
-	b.setListed(b.isInUse || bytes > 0)
 	return b.hasGrown
 }
 
@@ -200,7 +203,7 @@ func (x *Exchange) fitsSocketOfHit() bool {
 	s := &g.memoryShares
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	counted := amountsOf(&s.requests, g.Limits().checkedAs(holderOf(&x.Request)))
+	counted := amountsOf(&s.requests, g.Limits().checkedInMemoryAs(holderOf(&x.Request)))
 	return s.holdsLittle(counted) || share.Allows((counted.client+counted.origin)/4, int(s.measured.Bytes))
 }
 

@@ -2,7 +2,7 @@ package gate
 
 // socket_survey.go measures the buffers of all sockets in socket_shares.go, where they count against the node's memory.
 // The guard asks for a survey while sockets take a notable part of the headroom. A burst can keep the guard from
-// running for a second, so the goroutines that move an origin's data also start one, well before the headroom is used up.
+// running for a second, so the goroutines that move data also start one, well before the headroom is used up.
 
 import (
 	"cmp"
@@ -42,8 +42,9 @@ func (s *socketSet) list() []*SocketBuffers {
 
 // socketSurveys schedules the surveys.
 type socketSurveys struct {
-	trafficLeft atomic.Int64 // in bytes, until a survey is due
-	areCounted  atomic.Bool  // the last survey has left counts
+	trafficLeft       atomic.Int64 // in bytes, until a survey is due
+	areCounted        atomic.Bool  // the last survey has left counts
+	countAgainstLimit atomic.Bool  // measured.IncludesSockets
 
 	mu       sync.Mutex // held during a survey, so that those who move data wait; taken before SocketBuffers.mu
 	memoryOf func(syscall.RawConn) int
@@ -54,6 +55,7 @@ type socketSurveys struct {
 func (g *Gate) initSockets() {
 	g.sockets.sockets = map[*SocketBuffers]struct{}{}
 	g.surveys.memoryOf = NewSendQueue(nil).memoryOf
+	g.tcpShares.memoryOf = NewSendQueue(nil).memoryOf
 	g.surveys.trafficLeft.Store(math.MaxInt64)
 }
 
@@ -71,10 +73,12 @@ func (s *socketSurveys) allowTraffic(headroom int64) {
 
 // CountSockets ends the transfers whose sockets have outgrown a share. It returns by how much this has raised the headroom.
 func (g *Gate) CountSockets(measured machine.Headroom) (freed int64) {
+	g.measureTCPMemory()
 	s := &g.surveys
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.measured = measured
+	s.countAgainstLimit.Store(measured.IncludesSockets)
 	s.allowTraffic(measured.Bytes)
 	if !s.areCounted.Load() && !areNotable(measured.Sockets, measured.Bytes) {
 		return 0
@@ -115,12 +119,9 @@ func (g *Gate) surveySockets() (freed int64) {
 	}
 	free := s.measured.Bytes - max(total-s.measured.Sockets, 0) // the buffers may have grown since the guard's measurement
 	s.areCounted.Store(areNotable(total, free))
-	if !s.areCounted.Load() {
-		clear(sizes)
-	}
 	grown := map[group][]*SocketBuffers{}
 	for i, b := range sockets {
-		if h := holders[i]; b.count(h, sizes[i]) {
+		if h := holders[i]; b.count(h, sizes[i], s.areCounted.Load()) {
 			grown[h.Group] = append(grown[h.Group], b)
 		}
 	}

@@ -18,7 +18,7 @@ const smallHolderDivisor = 8
 // GrowWindow implements share.Memory.
 func (g *Gate) GrowWindow(h share.Holder[string], bytes int) bool {
 	s := &g.memoryShares
-	grower := holder{Client: h.Client, Group: group{origin: h.Group}}
+	grower := fromOutside(h)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.requests.Take(grower, windowCount(bytes))
@@ -30,7 +30,7 @@ func (g *Gate) GrowWindow(h share.Holder[string], bytes int) bool {
 // memory that is left for a holder. Once that is below -overrun, any large origin's transfers end. The caller must hold g.memoryShares.mu.
 func (g *Gate) decideGrowth(grower holder, free func(amounts) int, overrun int64) bool {
 	s := &g.memoryShares
-	allowed := s.allowsGrowth(g.Limits().checkedAs(grower), free) && !s.isNearlyExhausted(grower.Group, free, overrun)
+	allowed := s.allowsGrowth(g.Limits().checkedInMemoryAs(grower), free) && !s.isNearlyExhausted(grower.Group, free, overrun)
 	if !allowed {
 		g.stats.WindowsEnded.Add(1)
 		if !s.isBystander(grower) {
@@ -45,7 +45,7 @@ func (g *Gate) ReleaseWindow(h share.Holder[string], bytes int) {
 	s := &g.memoryShares
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.requests.Release(holder{Client: h.Client, Group: group{origin: h.Group}}, windowCount(bytes))
+	s.requests.Release(fromOutside(h), windowCount(bytes))
 }
 
 // windowCount returns what buffered bytes count for. Besides a quarter for garbage, it adds another quarter for what a

@@ -33,7 +33,7 @@ var errWrite = errors.New("write failed")
 var buffers = sync.Pool{New: func() any { return new([bufferBytes]byte) }}
 
 type copier struct {
-	session        *session
+	session        *tcpSession
 	direction      direction
 	dst, src       net.Conn
 	rawDst, rawSrc syscall.RawConn // nil for TLS
@@ -48,8 +48,8 @@ type copier struct {
 	written int // how much of bytesRead has been written
 }
 
-func newCopier(n *session, to direction, dst, src net.Conn) *copier {
-	return &copier{session: n, direction: to, dst: dst, src: src, rawDst: rawConn(dst), rawSrc: rawConn(src)}
+func newCopier(t *tcpSession, to direction, dst, src net.Conn) *copier {
+	return &copier{session: t, direction: to, dst: dst, src: src, rawDst: rawConn(dst), rawSrc: rawConn(src)}
 }
 
 func rawConn(c net.Conn) (raw syscall.RawConn) {
@@ -83,7 +83,11 @@ func (p *copier) run() error {
 				return errWrite
 			}
 		}
+		moved := p.bytesRead
 		p.release()
+		if buffers := p.session.buffers[0]; buffers != nil {
+			buffers.Move(moved)
+		}
 	}
 	return p.err
 }

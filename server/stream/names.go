@@ -73,20 +73,20 @@ func (p *Proxy) HandlesHost(host string) bool {
 // HasNames reports whether any stream takes connections from the HTTPS port.
 func (p *Proxy) HasNames() bool { return p.names.Load() != nil }
 
-// HandlerForHello returns nil if no stream matches the ClientHello. Otherwise it returns a function
-// that serves the connection until it ends, given the socket and the bytes already read from it.
-func (p *Proxy) HandlerForHello(hello *tls.ClientHelloInfo) func(socket net.Conn, read []byte) {
+// HandlerForHello returns nil if no stream matches the ClientHello. Otherwise it returns the stream's name, and a
+// function that serves the connection until it ends, given the socket and the bytes already read from it.
+func (p *Proxy) HandlerForHello(hello *tls.ClientHelloInfo) (name string, serve func(socket net.Conn, read []byte)) {
 	table := p.names.Load()
 	if table == nil {
-		return nil
+		return "", nil
 	}
 	s, pattern := table.match(CanonicalName(hello.ServerName))
 	// If this node terminates TLS, its HTTPS server handles the ACME challenge (RFC 8737).
 	if s == nil || s.settings.Load().TLS && slices.Contains(hello.SupportedProtos, "acme-tls/1") {
-		return nil
+		return "", nil
 	}
 	addresses := addressesOf(hello.Conn) // from the PROXY header, if there was one
-	return func(socket net.Conn, read []byte) {
+	return s.name, func(socket net.Conn, read []byte) {
 		if t := s.acceptTCP(socket, frontend{name: pattern}, addresses); t != nil {
 			t.serve(read)
 		}

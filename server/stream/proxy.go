@@ -29,6 +29,7 @@ import (
 	"time"
 
 	"edgecdn/internal/listen"
+	"edgecdn/internal/share"
 	"edgecdn/request/access"
 	"edgecdn/request/route"
 )
@@ -48,7 +49,8 @@ type Proxy struct {
 	sockets     *listen.Sockets
 	rateBuckets func() *access.Buckets // allocated at first use
 	pipes       pipePool
-	udpWorkers  int // for each listener
+	memory      share.NodeMemory // nil if sessions count nowhere
+	udpWorkers  int              // for each listener
 	names       atomic.Pointer[nameTable]
 	lowMemory   atomic.Bool
 	stopping    atomic.Bool     // refuse new sessions; set with mu held

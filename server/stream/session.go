@@ -25,6 +25,7 @@ type session struct {
 	addresses      proxyproto.Header
 	network        netip.Prefix // valid once the session counts against its client's limits
 	lease          *pool.Lease
+	memoryBytes    int // what the session counts for; see memory.go
 	startedAt      time.Time
 	bytesForwarded [len(DirectionNames)]atomic.Uint64
 	hadTraffic     atomic.Bool // there was traffic since the last sweep
@@ -51,11 +52,14 @@ func (n *session) admit() bool {
 }
 
 // checkClient applies the access lists, and counts the session against the limits of the client's
-// address and network.
+// address and network, and the shares of memory.
 func (n *session) checkClient(cfg *settings) bool {
 	s, client := n.stream, n.addresses.Client.Addr()
 	if cfg.deny.Contains(client) || cfg.allow != nil && !cfg.allow.Contains(client) {
 		return s.refuse(refusedAccess)
+	}
+	if !n.takeMemory(cfg) {
+		return false
 	}
 	if !client.IsValid() {
 		return true // on a unix socket
@@ -173,6 +177,7 @@ func (n *session) release() {
 	if n.lease != nil {
 		n.lease.Done()
 	}
+	n.releaseMemory()
 	s := n.stream
 	s.mu.Lock()
 	defer s.mu.Unlock()

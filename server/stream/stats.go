@@ -52,6 +52,7 @@ const (
 	endEndpointDown
 	endDrain
 	endShutdown
+	endMemory
 )
 
 // Reasons for dropping a datagram, which index Stats.Dropped.
@@ -69,7 +70,7 @@ var (
 		"access", "sessions", "sessions_per_address", "sessions_per_prefix", "session_rate_per_prefix",
 		"proxy_header", "handshake", "no_endpoint", "resources", "draining",
 	}
-	EndReasonNames = [...]string{"done", "error", "idle", "lifetime", "answer_timeout", "endpoint_down", "drain", "shutdown"}
+	EndReasonNames = [...]string{"done", "error", "idle", "lifetime", "answer_timeout", "endpoint_down", "drain", "shutdown", "memory"}
 	DropNames      = [...]string{"answers", "answer_rate_per_prefix", "send"}
 )
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"edgecdn/internal/share"
 	"edgecdn/origin/pool"
 	"edgecdn/request/route"
 )
@@ -22,6 +23,7 @@ const dialAttemptsMax = 3
 type stream struct {
 	proxy         *Proxy
 	name          string
+	group         string // in the shares of memory
 	log           *slog.Logger
 	settings      atomic.Pointer[settings]
 	pool          *pool.Pool
@@ -54,7 +56,7 @@ func (c *settings) removed() bool { return len(c.frontends) == 0 }
 // startStream creates a stream and starts its background tasks. cfg must be valid.
 func (p *Proxy) startStream(name string, cfg Config, sets route.AddressSets) *stream {
 	s := &stream{
-		proxy: p, name: name, log: p.log.With("stream", name), resolver: resolver{changed: make(chan struct{}, 1)},
+		proxy: p, name: name, group: share.StreamGroup(name), log: p.log.With("stream", name), resolver: resolver{changed: make(chan struct{}, 1)},
 		sessionBucket: xxh3.HashString(name + " sessions"), replyBucket: xxh3.HashString(name + " answers"),
 		sessionsByAddress: counts[netip.Addr]{}, sessionsByNetwork: counts[netip.Prefix]{}, tcpSessions: map[*tcpSession]struct{}{},
 	}
@@ -103,6 +105,14 @@ func (s *stream) sweep(now time.Time) (busy bool) {
 		t.sweep(now)
 	}
 	return busy
+}
+
+// fitsFiles reports whether a new session leaves enough file descriptors to the rest of the node. TCP sessions have two
+// each, so like HTTP connections they may take half of what a share keeps free.
+func (s *stream) fitsFiles(free int) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return share.Allows(s.openSessions, free)
 }
 
 // refuse counts a refusal and returns false.

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"edgecdn/internal/machine"
 	"edgecdn/internal/proxyproto"
 	"edgecdn/origin/pool"
 )
@@ -74,6 +75,10 @@ func (u *udpSession) dial(endpoint string) error {
 	}
 	if u.socket, err = dialUDP(address); err != nil {
 		return err
+	}
+	if !u.stream.fitsFiles(machine.FreeFiles(uintptr(u.socket))) {
+		closeFD(u.socket)
+		return unix.EMFILE
 	}
 	if u.cfg.Answers == nil {
 		tuneForBulk(u.socket, sessionBufferBytes)

@@ -1,0 +1,77 @@
+package server
+
+import (
+	"errors"
+	"net/http"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/quic-go/quic-go/http3"
+
+	"edgecdn/request/route"
+	"edgecdn/server/gate"
+)
+
+// startWithFullShare returns a server on which a.test has its share of the connections.
+func startWithFullShare(t *testing.T) *edge {
+	const share = 64
+	e := start(t, setup{
+		config: Config{Limits: Limits{Connections: share + 4, SeveralOrigins: true}},
+		hosts:  []route.Host{{Names: []string{"a.test"}, Origin: "a"}, {Names: []string{"b.test"}, Origin: "b"}},
+	})
+	for range share {
+		if !isServed(t, dialFrom(t, "127.0.0.1", e.httpAddr)) {
+			t.Fatal("a connection within the share was refused")
+		}
+	}
+	return e
+}
+
+// visit requests a host on a new connection with a server name, which may be empty.
+func visit(t *testing.T, c *client, serverName, host string) (*http.Response, error) {
+	switch transport := c.Transport.(type) {
+	case *http3.Transport:
+		transport.TLSClientConfig.ServerName, transport.TLSClientConfig.InsecureSkipVerify = serverName, true
+	case *http.Transport:
+		if config := transport.TLSClientConfig; config != nil {
+			config.ServerName, config.InsecureSkipVerify = serverName, true
+		}
+	}
+	req := c.request(t, http.MethodGet, "/", nil)
+	req.Host = host
+	resp, err := c.Do(req)
+	if err == nil {
+		resp.Body.Close()
+	}
+	return resp, err
+}
+
+func TestSiteWithItsShareOfConnectionsIsRefused(t *testing.T) {
+	for protocol := range 4 {
+		e := startWithFullShare(t)
+		newClient := func() *client { return e.clients()[protocol] }
+		c := newClient()
+		awaitClose := func() {
+			eventually(t, c.name+": the refused connection ends", func() bool { return e.gate.Connections.OpenCount() == 64 })
+		}
+		if strings.HasPrefix(c.baseURL, "https") {
+			_, err := visit(t, newClient(), "a.test", "a.test")
+			if err == nil || c.name != "h3" && !errors.Is(err, syscall.ECONNRESET) {
+				t.Errorf("%s: got %v, want a failed handshake, over TCP by a reset", c.name, err)
+			}
+			if failed := e.Stats().Gate.HandshakesFailed.Load(); failed != 0 || e.refusedCount(gate.TooManyConnections) == 0 {
+				t.Errorf("%s: %d handshakes count as failed, want a refusal instead", c.name, failed)
+			}
+			awaitClose()
+		}
+		resp, err := visit(t, c, "", "a.test")
+		if err != nil || resp.StatusCode != http.StatusServiceUnavailable || resp.Header.Get("Retry-After") == "" {
+			t.Fatalf("%s: without a server name, got %v, %v; want 503 with Retry-After", c.name, resp, err)
+		}
+		awaitClose()
+		if resp, err := visit(t, newClient(), "b.test", "b.test"); err != nil || resp.StatusCode != http.StatusOK {
+			t.Errorf("%s: another site's visitor got %v, %v; want 200", c.name, resp, err)
+		}
+	}
+}
