@@ -3,7 +3,11 @@ package e2e
 // A round of the combination test in which one site's HTTP/1.1 transfers fill the kernel's socket buffers.
 
 import (
+	"bufio"
 	"fmt"
+	"io"
+	"net"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -15,7 +19,8 @@ import (
 	"testing"
 )
 
-// runSocketShares lets a site's downloads and then its uploads outgrow its share of the memory.
+// runSocketShares lets a site's downloads and then its uploads outgrow its share of the memory. Last, closed connections
+// and then a layer 4 stream take their shares.
 func runSocketShares(t *testing.T, program string) {
 	const seed, limit = 1, 256 << 20 // one node, with 8 MiB of memory for the cache
 	t.Run("shares of socket buffers", func(t *testing.T) {
@@ -34,6 +39,8 @@ func runSocketShares(t *testing.T, program string) {
 			path: "/file", size: diskBodyBytes, header: []string{"Content-Type", "video/mp4", "Cache-Control", "private"},
 			unstorable: true, respond: downloads.respond, mayAbort: true,
 		})
+		growing.probe(comboResource{path: "/photo", size: closedBodyBytes, header: []string{"Content-Type", "video/mp4"}})
+		stream := r.addEndlessStream()
 		uploads := newStalledUploads(growing, plainUploads)
 		neighbour := newNeighbourSite(r)
 		r.fixedConfigSites = []*comboSite{growing, neighbour.comboSite}
@@ -58,9 +65,43 @@ func runSocketShares(t *testing.T, program string) {
 		awaitEmptyLedgers(t, r.nodes[0].node)
 
 		uploads.outgrowShare(visitNeighbour)
+		awaitEmptyLedgers(t, r.nodes[0].node)
+
+		scenarios[1].closeUnread(visitNeighbour)
+		t.Run("sessions", func(t *testing.T) {
+			for range 100 { // their buffers would need more memory than the node has
+				_ = stallSession(t, stream) // the stream may be beyond its share
+			}
+			visitNeighbour()
+		})
 		r.wantNoShedding()
 		r.checkNodes()
 	})
+}
+
+// closedBodyBytes fits into a send buffer, so that the node closes a connection before its client has read the body.
+const closedBodyBytes = 900 << 10
+
+// closeUnread requests hits with Connection: close, more than the node's memory holds, and calls meanwhile.
+// Its first client then reads late, and must get the whole body.
+func (s *comboScenario) closeUnread(meanwhile func()) {
+	r, n := s.site.round, s.site.round.nodes[0].node
+	s.await("no hit", func() bool { return s.send(guestC.withProtocol("h1")).isHit() })
+	r.t.Run("closed connections", func(t *testing.T) {
+		late := must(net.Dial("tcp", n.http))
+		defer late.Close()
+		fmt.Fprintf(late, "GET %s HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n\r\n", s.url, s.site.hostname())
+		awaitMetric(t, n, 1, "edge_sockets_closing")
+		for range 400 {
+			_ = requestAndIdle(t, n.http, s.site.hostname(), s.url, "Connection: close\r\n") // the site may be beyond its share
+		}
+		meanwhile()
+		resp := must(http.ReadResponse(bufio.NewReader(late), nil))
+		if got, err := io.Copy(io.Discard, resp.Body); got < closedBodyBytes || err != nil {
+			t.Errorf("a late reader got %d bytes and %v, want the whole body", got, err)
+		}
+	})
+	awaitMetric(r.t, n, 0, "edge_sockets_closing")
 }
 
 func (r *comboRound) wantNoShedding() {
@@ -89,11 +130,15 @@ func (n *node) countSocketBuffers(t *testing.T, group string, limit int) {
 		sockets, _ := os.ReadFile(filepath.Join(group, "memory.kmem.tcp.usage_in_bytes"))
 		return fmt.Sprintf("anon %s\nsock %s", anonymous.FindSubmatch(stat)[1], sockets)
 	})
+	n.mountBeforeStart(t, dir, `mount --bind "$0" /sys/fs/cgroup && mount --bind "$0/cgroup" /proc/$$/cgroup`)
+}
 
-	script := filepath.Join(dir, "edge")
+// mountBeforeStart gives the node a mount namespace, in which commands run first. They get path as $0.
+func (n *node) mountBeforeStart(t *testing.T, path, commands string) {
+	script := filepath.Join(t.TempDir(), "edge")
 	noError(t, os.WriteFile(script, fmt.Appendf(nil, `#!/bin/sh
-exec unshare -m sh -c 'mount --bind "$0" /sys/fs/cgroup && mount --bind "$0/cgroup" /proc/$$/cgroup && exec "$@"' %q %q "$@"
-`, dir, n.program), 0o755))
+exec unshare -m sh -c '%s && exec "$@"' %q %q "$@"
+`, commands, path, n.program), 0o755))
 	n.program = script
 }
 

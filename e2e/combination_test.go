@@ -51,6 +51,8 @@ func TestCombinations(t *testing.T) {
 	runFrozenDisk(t, program)
 	runMemoryShares(t, program)
 	runSocketShares(t, program)
+	runConnectionShares(t, program)
+	runTCPMemoryShares(t, program)
 	runFullUplink(t, program)
 	if !t.Failed() {
 		wantComboCoverage(t, coverage, comboShares...)

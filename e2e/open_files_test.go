@@ -2,11 +2,15 @@ package e2e
 
 import (
 	"bufio"
+	"context"
 	"fmt"
 	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 )
 
@@ -113,4 +117,63 @@ streams: {s: {%s: [%q], endpoints: [{address: %q}]}}`, key, front, back)))
 			}
 		})
 	}
+}
+
+// One site's idle visitors, or its requests to an origin that hangs, must leave open files to another site.
+func TestOneSiteLeavesOpenFilesForOthers(t *testing.T) {
+	const files = 512
+	silent := must(net.Listen("tcp", freeAddress(t)))
+	defer silent.Close()
+	n, config := newNode(t), filepath.Join(t.TempDir(), "edge.yaml")
+	writeFile(t, config, n.expandPlaceholders(fmt.Sprintf(`
+data: "{data}"
+server: {http: ["{http}"], https: ["{https}"], h2c: true}
+admin: {listen: "{admin}"}
+origins: {a: {url: "http://%s"}, b: {url: %q}}
+hosts: [{names: [crowded.test], origin: a}, {names: ["*"], origin: b}]`, silent.Addr(), startOrigin(t).url)))
+	n.program, n.args = "sh", []string{"-c", fmt.Sprintf(`ulimit -n %d && exec "$0" "$@"`, files), n.program, "serve", "--config", config}
+	n.start(t)
+	visitNeighbour := func(t *testing.T) {
+		for range 5 {
+			newIdleConnClient(t, n, false).get(must(dialForTest(t, n.http)))
+		}
+	}
+
+	t.Run("visitors", func(t *testing.T) {
+		for range files {
+			_ = idleOverTLS(t, n, "crowded.test") // the last ones are refused
+		}
+		if metricSum(t, n, "edge_share_refused_total", `resource="connections"`) == 0 {
+			t.Error("no connection was refused for its share")
+		}
+		visitNeighbour(t)
+	})
+	awaitMetric(t, n, 0, "edge_connections")
+
+	var h2c http.Protocols
+	h2c.SetUnencryptedHTTP2(true)
+	transport := &http.Transport{Protocols: &h2c}
+	defer transport.CloseIdleConnections()
+	ctx, cancel := context.WithCancel(t.Context())
+	var requests sync.WaitGroup
+	defer requests.Wait()
+	defer cancel()
+	var refused atomic.Int64
+	for i := range files {
+		requests.Go(func() {
+			req := must(http.NewRequestWithContext(ctx, http.MethodPost, "http://"+n.http, nil))
+			req.Host = "crowded.test"
+			if resp, err := transport.RoundTrip(req); err == nil {
+				resp.Body.Close()
+				refused.Add(1)
+			}
+		})
+		eventually(t, "the request waits or is refused", func() bool {
+			return i%16 != 0 || float64(refused.Load())+metricSum(t, n, "edge_handlers") > float64(i)
+		})
+	}
+	if metricSum(t, n, "edge_origin_files_refused_total") == 0 {
+		t.Error("no connection to the origin was refused")
+	}
+	visitNeighbour(t)
 }
