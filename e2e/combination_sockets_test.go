@@ -6,7 +6,6 @@ import (
 	"bufio"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -39,7 +38,8 @@ func runSocketShares(t *testing.T, program string) {
 			path: "/file", size: diskBodyBytes, header: []string{"Content-Type", "video/mp4", "Cache-Control", "private"},
 			unstorable: true, respond: downloads.respond, mayAbort: true,
 		})
-		growing.probe(comboResource{path: "/photo", size: closedBodyBytes, header: []string{"Content-Type", "video/mp4"}})
+		growing.probe(comboResource{path: "/clip", size: growingBodyBytes, header: []string{"Content-Type", "video/mp4"}})
+		growing.probe(comboResource{path: "/frame", size: closedBodyBytes, header: []string{"Content-Type", "video/mp4"}})
 		stream := r.addEndlessStream()
 		uploads := newStalledUploads(growing, plainUploads)
 		neighbour := newNeighbourSite(r)
@@ -67,7 +67,7 @@ func runSocketShares(t *testing.T, program string) {
 		uploads.outgrowShare(visitNeighbour)
 		awaitEmptyLedgers(t, r.nodes[0].node)
 
-		scenarios[1].closeUnread(visitNeighbour)
+		r.closeUnread(scenarios[1], scenarios[2], visitNeighbour)
 		t.Run("sessions", func(t *testing.T) {
 			for range 100 { // their buffers would need more memory than the node has
 				_ = stallSession(t, stream) // the stream may be beyond its share
@@ -79,21 +79,22 @@ func runSocketShares(t *testing.T, program string) {
 	})
 }
 
-// closedBodyBytes fits into a send buffer, so that the node closes a connection before its client has read the body.
-const closedBodyBytes = 900 << 10
+// closedBodyBytes fits even into a send buffer that is kept small, so the node closes the connection before the body is read.
+const closedBodyBytes = 60 << 10
 
-// closeUnread requests hits with Connection: close, more than the node's memory holds, and calls meanwhile.
-// Its first client then reads late, and must get the whole body.
-func (s *comboScenario) closeUnread(meanwhile func()) {
-	r, n := s.site.round, s.site.round.nodes[0].node
-	s.await("no hit", func() bool { return s.send(guestC.withProtocol("h1")).isHit() })
+// closeUnread requests a large hit with Connection: close, more often than the node's memory holds, and calls meanwhile.
+// A client that has requested the small hit before then reads late, and must get the whole body.
+func (r *comboRound) closeUnread(large, small *comboScenario, meanwhile func()) {
+	n, host := r.nodes[0].node, large.site.hostname()
+	for _, s := range []*comboScenario{large, small} {
+		s.await("no hit", func() bool { return s.send(guestC.withProtocol("h1")).isHit() })
+	}
 	r.t.Run("closed connections", func(t *testing.T) {
-		late := must(net.Dial("tcp", n.http))
-		defer late.Close()
-		fmt.Fprintf(late, "GET %s HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n\r\n", s.url, s.site.hostname())
+		late := must(dialForTest(t, n.http))
+		fmt.Fprintf(late, "GET %s HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n\r\n", small.url, host)
 		awaitMetric(t, n, 1, "edge_sockets_closing")
-		for range 400 {
-			_ = requestAndIdle(t, n.http, s.site.hostname(), s.url, "Connection: close\r\n") // the site may be beyond its share
+		for range 500 {
+			_ = requestAndIdle(t, n.http, host, large.url, "Connection: close\r\n") // the site may be beyond its share
 		}
 		meanwhile()
 		resp := must(http.ReadResponse(bufio.NewReader(late), nil))
