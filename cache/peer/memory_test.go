@@ -46,6 +46,9 @@ func TestOriginBeyondTheOwnersShareIsFetchedDirectly(t *testing.T) {
 	requester.expectBody("page")
 	requester.expectResults("busy=1")
 	s.expectFetches(1)
+	if refused := owner.peers.stats.MemoryRefused.Load(); refused != 1 {
+		t.Errorf("the owner counts %d refusals, want 1", refused)
+	}
 }
 
 // The rest comes from the origin, and the owner is still asked for other URLs.

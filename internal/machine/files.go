@@ -12,14 +12,22 @@ import (
 // for the data directory, the cluster and the admin API.
 const FilesReserveDivisor = 16
 
-// FilesUnlimited is the number of free file descriptors if no limit applies.
-const FilesUnlimited = 1 << 27
+// Files is the state of the file descriptors when a new one was opened.
+type Files struct {
+	// Open is the least that were open, and Free the most that were left outside the reserve.
+	Open, Free int
+}
+
+// UnlimitedFiles is the state for something that takes no file descriptor.
+var UnlimitedFiles = Files{Free: 1 << 27}
+
+// FilesAt returns the state for a new file descriptor.
+func FilesAt(fd uintptr) Files {
+	return Files{Open: int(fd), Free: filesBefore(FilesReserveDivisor, fd)}
+}
 
 // FileIsReserved reports whether a new file descriptor is in the reserve.
-func FileIsReserved(fd uintptr) bool { return FreeFiles(fd) <= 0 }
-
-// FreeFiles returns how many file descriptors were left outside the reserve when a new one was opened, at most.
-func FreeFiles(fd uintptr) int { return filesBefore(FilesReserveDivisor, fd) }
+func FileIsReserved(fd uintptr) bool { return FilesAt(fd).Free <= 0 }
 
 // AdmitOriginFile fails with EMFILE, and increments refused, if a file that was just opened to serve a
 // response is in the part of the reserve that origins may not use.
@@ -47,18 +55,18 @@ func AdmitOriginSocket(raw syscall.RawConn, refused *atomic.Uint64) (err error) 
 func filesBefore(share uint64, fd uintptr) int {
 	var limit syscall.Rlimit
 	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) != nil {
-		return FilesUnlimited
+		return UnlimitedFiles.Free
 	}
-	return int(min(limit.Cur-limit.Cur/share, FilesUnlimited)) - int(fd)
+	return int(min(limit.Cur-limit.Cur/share, uint64(UnlimitedFiles.Free))) - int(fd)
 }
 
-// FreeFilesAfter is FreeFiles for a new connection.
-func FreeFilesAfter(c net.Conn) int {
-	free := FilesUnlimited
+// FilesAtSocket is FilesAt for a new connection.
+func FilesAtSocket(c net.Conn) Files {
+	files := UnlimitedFiles
 	if socket, ok := c.(syscall.Conn); ok {
 		if raw, err := socket.SyscallConn(); err == nil {
-			_ = raw.Control(func(fd uintptr) { free = FreeFiles(fd) }) // a closed socket fails later
+			_ = raw.Control(func(fd uintptr) { files = FilesAt(fd) }) // a closed socket fails later
 		}
 	}
-	return free
+	return files
 }

@@ -13,17 +13,27 @@ import (
 )
 
 const (
-	// What an idle connection is assumed to hold, with a quarter more for garbage. See withConnections.
+	// What an idle connection is assumed to hold, with a quarter more for garbage. See connectionBytes.
 	plainConnectionBytes = 8 << 10
 	tlsConnectionBytes   = 16 << 10
 	quicConnectionBytes  = 64 << 10
-	// A group with under 1/connectionHolderDivisor of the connections, or of the measured memory, has not caused a shortage.
+	// A group with under 1/connectionHolderDivisor of what is in use has not caused a shortage.
 	connectionHolderDivisor = 3
+	// A group beyond its share of the memory may have 1/turnoverDivisor more connections than when it got there.
+	turnoverDivisor = 64
 )
+
+// unservedGroup has the connections whose first request names no host of this node.
+var unservedGroup = group{site: "no host"}
 
 // connectionLedgers records whose the connections are. memoryShares.mu guards it, because an engine may hold
 // its own lock while it decides, and Connections.mu is taken before that lock.
-type connectionLedgers struct{ count, bytes share.Ledger[group] }
+type connectionLedgers struct {
+	count, bytes share.Ledger[group]
+	// countMax limits the groups that are beyond their share of the memory. They still replace their visitors, because
+	// another group's requests may have taken what was free.
+	countMax map[group]int
+}
 
 // connectionPlace is what one connection holds in connectionLedgers.
 type connectionPlace struct {
@@ -56,10 +66,11 @@ func AdmissionOf(c net.Conn) *Admission {
 }
 
 // AdmitServerName counts the connection toward the origin of the host's root path, and reports whether that is within
-// its share. If there is no such origin, the first request decides.
+// its share. The first request decides instead if there is no such origin, or if that request may be a purge.
 func (a *Admission) AdmitServerName(name string, isQUIC bool) bool {
-	root, err := a.connections.gate.hooks.Match(name, "/")
-	if err != nil || root.Origin == "" {
+	hooks := &a.connections.gate.hooks
+	root, err := hooks.Match(name, "/")
+	if err != nil || root.Origin == "" || hooks.MayPurge != nil && hooks.MayPurge(a.client) {
 		return true
 	}
 	if isQUIC {
@@ -73,15 +84,21 @@ func (a *Admission) AdmitStream(stream string) bool {
 	return a.admitGroup(group{origin: share.StreamGroup(stream)}, 0) // the session counts its own memory
 }
 
-// admitConnection counts a connection that has no group yet toward the routed request's. A purge is never refused.
+// admitConnection counts a connection that has no group yet toward the request's. A permitted purge is never refused.
 func (x *Exchange) admitConnection() bool {
 	a, rt := x.Admission, x.Request.Route
-	if a == nil || a.hasGroup.Load() || rt == nil || rt.IsPurge(x.Request.Method) {
+	if a == nil || a.hasGroup.Load() {
 		return true
 	}
-	owner, bytes := groupOf(rt), plainConnectionBytes
-	if rt.Origin == "" { // a host that only redirects has connections too
-		owner.site = rt.Host
+	owner, bytes := unservedGroup, plainConnectionBytes
+	switch {
+	case rt == nil:
+	case isTrustedPurge(&x.Request):
+		return true
+	case rt.Origin == "": // a host that only redirects has connections too
+		owner = group{site: rt.Host}
+	default:
+		owner = groupOf(rt)
 	}
 	if x.Request.Proto == message.HTTP3 {
 		bytes = quicConnectionBytes
@@ -115,11 +132,7 @@ func (a *Admission) admitGroup(owner group, bytes int) bool {
 		return true
 	}
 	if limit, isOver := a.exceededLimit(owner); isOver {
-		why := share.OverShare
-		if connectionHolderDivisor*s.connections.count.HeldByGroup(owner) >= s.connections.count.Used() {
-			why = share.GroupOverShare
-		}
-		g.stats.ConnectionShares.CountRefusal(why, owner.origin)
+		g.stats.ConnectionShares.CountRefusal(share.GroupOverShare, owner.origin)
 		return a.connections.countRefusal(limit)
 	}
 	s.connections.count.Take(holder{Group: owner}, 1)
@@ -135,19 +148,35 @@ func (a *Admission) exceededLimit(owner group) (limit Refusal, isOver bool) {
 	g := a.connections.gate
 	s, limits := &g.memoryShares, g.Limits()
 	held := s.connections.count.HeldByGroup(owner)
-	free := limits.Connections - a.connections.OpenCount() + 1 // this connection is open already
+	isOverShare := func(open, free int) bool { return held >= open/connectionHolderDivisor && !share.Allows(held/2, free) }
+	others := a.connections.OpenCount() - 1 // this connection is open already
 	switch {
 	case !limits.dividesNode() || held < share.LimitMin:
 		return 0, false
-	case !share.Allows(held/2, free):
+	case isOverShare(others, limits.Connections-others):
 		return TooManyConnections, true
-	case !share.Allows(held/2, a.freeFiles):
+	case isOverShare(a.files.Open, a.files.Free):
 		return TooManyFiles, true
 	}
-	// Requests are left out: if they fill the share, new visitors still get hits.
-	bytes := s.withConnections(amounts{all: s.requests.Used()}, owner).origin
+	return LowMemory, !s.fitsConnection(owner)
+}
+
+// fitsConnection reports whether the memory allows owner another connection. Its requests are left out: if they fill
+// its share, new visitors still get hits. The caller must hold s.mu.
+func (s *memoryShares) fitsConnection(owner group) bool {
+	c := &s.connections
+	part := float64(c.bytes.HeldByGroup(owner)) / float64(max(c.bytes.Used(), 1))
+	bytes := int(part * float64(s.connectionBytes()))
 	isLarge := bytes >= max(shareBytesMin, int(s.measured.Held)/connectionHolderDivisor)
-	return LowMemory, isLarge && !share.Allows(bytes, s.freeBytes())
+	if !isLarge || share.Allows(bytes, s.freeBytes()) {
+		delete(c.countMax, owner)
+		return true
+	}
+	held := c.count.HeldByGroup(owner)
+	if c.countMax[owner] == 0 {
+		c.countMax[owner] = held + held/turnoverDivisor
+	}
+	return held < c.countMax[owner]
 }
 
 // releaseGroup is called once a.released is set.
@@ -158,17 +187,14 @@ func (a *Admission) releaseGroup() {
 	if a.hasGroup.Load() {
 		s.connections.count.Release(holder{Group: a.place.group}, 1)
 		s.connections.bytes.Release(holder{Group: a.place.group}, a.place.bytes)
+		if s.connections.count.HeldByGroup(a.place.group) < share.LimitMin {
+			delete(s.connections.countMax, a.place.group)
+		}
 	}
 }
 
-// withConnections adds the measured memory that connections explain and requests do not, and owner's part of it.
-// A request's count includes its connection, so the estimates for connections never exceed the measurement.
-// The caller must hold s.mu.
-func (s *memoryShares) withConnections(counted amounts, owner group) amounts {
-	ledger := &s.connections.bytes
-	if explained := min(int(s.measured.Held)-counted.all, ledger.Used()); explained > 0 {
-		counted.origin += int(float64(explained) * float64(ledger.HeldByGroup(owner)) / float64(ledger.Used()))
-		counted.all += explained
-	}
-	return counted
+// connectionBytes returns the measured memory that connections explain and requests do not. A request's count includes
+// its connection, so the estimates for connections never exceed the measurement. The caller must hold s.mu.
+func (s *memoryShares) connectionBytes() int {
+	return min(max(int(s.measured.Held)-s.requests.Used(), 0), s.connections.bytes.Used())
 }

@@ -2,6 +2,7 @@ package gate
 
 import (
 	"net/http"
+	"net/netip"
 	"testing"
 
 	"edgecdn/internal/machine"
@@ -24,7 +25,7 @@ func newConnectionFixture(t *testing.T, limits Limits) *connectionFixture {
 		for _, a := range f.admissions {
 			a.Release()
 		}
-		if ledgers := &f.memoryShares.connections; ledgers.count.Used() != 0 || ledgers.bytes.Used() != 0 {
+		if ledgers := &f.memoryShares.connections; ledgers.count.Used() != 0 || ledgers.bytes.Used() != 0 || len(ledgers.countMax) != 0 {
 			t.Errorf("%d connections and %d bytes remain, want none", ledgers.count.Used(), ledgers.bytes.Used())
 		}
 	})
@@ -85,8 +86,8 @@ func TestOneSiteLeavesConnectionsForOthers(t *testing.T) {
 			if refused != 1 || blamed["a"]+blamed["stream b"] != 1 {
 				t.Errorf("got %d refusals, blamed on %v; want 1, blamed on the site", refused, blamed)
 			}
-			if got := f.connectUpTo(2000, named("b.test")); got != 95 {
-				t.Errorf("another site got %d connections, want 95", got)
+			if got := f.connectUpTo(2000, named("b.test")); got != 100 {
+				t.Errorf("another site got %d connections, want the other 100", got)
 			}
 		})
 	}
@@ -108,6 +109,10 @@ func TestFullShareOfConnectionsRefusesOnlyNewOnes(t *testing.T) {
 	if !a.AdmitServerName("unknown.test", false) {
 		t.Error("a connection was refused for a name without a site")
 	}
+	f.hooks.MayPurge = func(netip.Addr) bool { return true }
+	if !a.AdmitServerName("a.test", false) {
+		t.Error("the handshake of a client that may purge was refused")
+	}
 	if x := f.request(a, "PURGE", "a.test"); x.Status != 0 {
 		t.Errorf("a purge got %d, want a handler", x.Status)
 	}
@@ -123,7 +128,8 @@ func TestOneSiteLeavesFilesForOthers(t *testing.T) {
 	f := newConnectionFixture(t, Limits{SeveralOrigins: true})
 	withFiles := func(host string) func(*Admission) bool {
 		return func(a *Admission) bool {
-			a.freeFiles = 851 - f.Connections.OpenCount()
+			open := f.Connections.OpenCount() - 1
+			a.files = machine.Files{Open: open, Free: 850 - open}
 			return a.AdmitServerName(host, false)
 		}
 	}
@@ -141,20 +147,54 @@ func TestOneSitesIdleConnectionsLeaveMemoryForOthers(t *testing.T) {
 		f.measureHeld((f.Connections.OpenCount() - 1) * quicConnectionBytes)
 		return a.AdmitServerName("a.test", true)
 	})
-	if got != 1280 || f.stats.ConnectionsRefused[LowMemory].Load() != 1 {
-		t.Errorf("the site got %d connections, want those that take 80 of 90 MiB", got)
+	if got != 1280+20 || f.stats.ConnectionsRefused[LowMemory].Load() != 1 {
+		t.Errorf("the site got %d connections, want those that take 80 of 90 MiB, and 1/64 more", got)
 	}
 	// These requests count for 8 MiB, so they would be blamed for all measured memory that nothing else explains.
 	for range 103 {
 		f.memoryShares.requests.Take(holder{Group: group{origin: "b"}}, requestBytes)
 		defer f.Release(share.Holder[string]{Group: "b"}, requestBytes)
 	}
-	f.measureHeld(81 << 20)
+	f.measureHeld(82 << 20)
 	if f.connectUpTo(10, named("b.test")) != 10 || !f.Admit(share.Holder[string]{Group: "b"}, 0) {
 		t.Error("another site was refused for the idle connections")
 	}
-	if f.Admit(share.Holder[string]{Group: "a"}, 0) {
-		t.Error("the site got more than its share of the memory")
+}
+
+func TestSiteWithManyIdleVisitorsIsServedBesideAFlood(t *testing.T) {
+	f := newConnectionFixture(t, Limits{SeveralOrigins: true})
+	overQUIC := func(a *Admission) bool { return a.AdmitServerName("b.test", true) }
+	f.connectUpTo(960, overQUIC) // 60 MiB
+	flood := share.Holder[string]{Group: "a"}
+	f.Admit(flood, 28<<20)
+	defer f.Release(flood, 28<<20)
+	f.measureHeld(88 << 20)
+	for _, leaving := range f.admissions[:500] {
+		if f.connectUpTo(1, overQUIC) != 1 || !f.Admit(share.Holder[string]{Group: "b"}, 0) {
+			t.Fatal("a visitor was refused, want those who leave replaced")
+		}
+		leaving.Release()
+	}
+	if got := f.connectUpTo(100, overQUIC); got != 960/turnoverDivisor {
+		t.Errorf("the site grew by %d connections, want %d", got, 960/turnoverDivisor)
+	}
+}
+
+func TestSiteIsNotRefusedForConnectionsThatNameNoSite(t *testing.T) {
+	f := newConnectionFixture(t, Limits{SeveralOrigins: true})
+	f.connectUpTo(1200, func(*Admission) bool { return true })
+	if got := f.connectUpTo(2000, named("b.test")); got != 500 || f.stats.ConnectionShares.Refused.Load() != 0 {
+		t.Errorf("beside silent connections, a site got %d, want the other 500 and no blame", got)
+	}
+
+	f = newConnectionFixture(t, Limits{SeveralOrigins: true})
+	var last *Exchange
+	got := f.connectUpTo(2000, func(a *Admission) bool {
+		last = f.request(a, http.MethodGet, "removed.test")
+		return !last.Reply.Close
+	})
+	if got != 1600 || last.Status != http.StatusMisdirectedRequest {
+		t.Errorf("an unknown host kept %d connections and then got %d, want 1,600 and still 421", got, last.Status)
 	}
 }
 

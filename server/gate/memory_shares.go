@@ -65,6 +65,7 @@ func (s *memoryShares) init(memory int64, stats *share.Stats) {
 	s.uploads.Stats = stats
 	s.measured.Bytes = math.MaxInt / 16 // until memory is measured; the rule multiplies it
 	s.floor.init(stats)
+	s.connections.countMax = map[group]int{}
 }
 
 func (s *memoryShares) setMeasurement(measured machine.Headroom) {
@@ -101,9 +102,12 @@ func amountsOf(ledger *share.Ledger[group], h holder) amounts {
 	return amounts{ledger.HeldBy(h.Client), ledger.HeldByGroup(h.Group), ledger.Used()}
 }
 
-// countedFor returns the amounts that decide on h's next request. The caller must hold s.mu.
+// countedFor returns the amounts that decide on h's next request. Idle connections are blamed on no request.
+// The caller must hold s.mu.
 func (s *memoryShares) countedFor(h holder) amounts {
-	return s.withConnections(amountsOf(&s.requests, h), h.Group)
+	counted := amountsOf(&s.requests, h)
+	counted.all += s.connectionBytes()
+	return counted
 }
 
 // weigh returns what a client and its origin hold, and what is free for them. held is 0 if both hold little.

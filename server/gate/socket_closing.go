@@ -21,6 +21,8 @@ const (
 	closingPauseMin, closingPauseMax = 50 * time.Millisecond, time.Second
 	// closingPatience is how long a closed socket is kept without progress. By then, the kernel gives it up at its next probe.
 	closingPatience = 5 * time.Minute
+	// Closed sockets take at most 1/closingFilesDivisor of the file descriptors, and none once half are in use.
+	closingFilesDivisor = 16
 )
 
 // closingSocket is the duplicate of a closed connection. Its buffers cannot grow, so it is never aborted.
@@ -57,7 +59,7 @@ func (b *SocketBuffers) duplicate() *closingSocket {
 	if bytes <= closingBytesMin {
 		return nil
 	}
-	file := duplicateSocket(b.socket)
+	file := duplicateSocket(b.socket, int(b.gate.stats.SocketsClosing.Load()))
 	if file == nil {
 		return nil
 	}
@@ -69,8 +71,8 @@ func (b *SocketBuffers) duplicate() *closingSocket {
 }
 
 // duplicateSocket returns nil if the socket has unread input, because closing it then resets the connection and frees the
-// buffers. It also does once half of the file descriptors are in use.
-func duplicateSocket(socket syscall.RawConn) (file *os.File) {
+// buffers. It also does if file descriptors are short. closing is the number of duplicates.
+func duplicateSocket(socket syscall.RawConn, closing int) (file *os.File) {
 	_ = socket.Control(func(fd uintptr) { // a closed socket has no duplicate
 		if unread, err := unix.IoctlGetInt(int(fd), unix.SIOCINQ); err != nil || unread > 0 {
 			return
@@ -79,7 +81,7 @@ func duplicateSocket(socket syscall.RawConn) (file *os.File) {
 		if err != nil {
 			return
 		}
-		if machine.FreeFiles(uintptr(duplicate)) < duplicate {
+		if files := machine.FilesAt(uintptr(duplicate)); files.Free < files.Open || closing >= (files.Open+files.Free)/closingFilesDivisor {
 			_ = unix.Close(duplicate) // the original stays open
 			return
 		}

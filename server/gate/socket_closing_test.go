@@ -142,3 +142,21 @@ func TestClosedSocketIsNotKeptUnlessItsBuffersMatter(t *testing.T) {
 	f.wantAllData()
 	f.awaitRelease()
 }
+
+func TestClosedSocketsLeaveFilesForConnections(t *testing.T) {
+	f := newClosingFixture(t, true)
+	socket, most := NewSendQueue(f.sender).socket, machine.FilesAt(0).Free/closingFilesDivisor
+	last := duplicateSocket(socket, most-1)
+	defer last.Close()
+	if last == nil || duplicateSocket(socket, most) != nil {
+		t.Errorf("want %d duplicates, and no more", most)
+	}
+}
+
+func TestClosedSocketIsNotListedAgain(t *testing.T) {
+	f := newClosingFixture(t, false)
+	f.close(f.sender)
+	if f.buffers.Begin(share.Holder[string]{Group: "a"}); len(f.sockets.list()) != 0 {
+		t.Error("a closed socket is listed, and nothing would remove it")
+	}
+}

@@ -40,6 +40,7 @@ type SocketBuffers struct {
 	isListed     bool // in the socketSet
 	hasGrown     bool // at the last measurement
 	wasEnded     bool // for its share
+	isClosed     bool
 }
 
 // Init prepares the count. If the buffers outgrow a share, conn is aborted. Its unsent data must be discarded.
@@ -61,6 +62,9 @@ func (b *SocketBuffers) begin(h holder) {
 	b.gate.recordTCPTransfer()
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if b.isClosed { // net/http can report a connection that it has just closed
+		return
+	}
 	if h != b.holder {
 		b.setBytes(0)
 		b.holder = h
@@ -102,6 +106,7 @@ func (b *SocketBuffers) leave() (wasEnded bool) {
 func (b *SocketBuffers) Close() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	b.isClosed = true
 	b.setBytes(0)
 	b.setListed(false)
 }

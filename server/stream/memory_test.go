@@ -53,7 +53,11 @@ func TestSessionThatOutgrowsAShareIsReset(t *testing.T) {
 }
 
 func TestStreamLeavesFilesForOthers(t *testing.T) {
-	s := &stream{openSessions: 800}
+	s := &stream{proxy: new(Proxy), openSessions: 800}
+	if !s.fitsFiles(1) || s.fitsFiles(0) {
+		t.Error("want a node's only stream refused only in the reserve")
+	}
+	s.proxy.hasNeighbours.Store(true)
 	if !s.fitsFiles(101) || s.fitsFiles(100) {
 		t.Error("want 800 sessions refused from 100 free file descriptors down")
 	}

@@ -44,19 +44,20 @@ const (
 
 // Proxy runs all streams of a node. Its methods may be called from any goroutine.
 type Proxy struct {
-	log         *slog.Logger
-	tlsConfig   func() *tls.Config
-	sockets     *listen.Sockets
-	rateBuckets func() *access.Buckets // allocated at first use
-	pipes       pipePool
-	memory      share.NodeMemory // nil if sessions count nowhere
-	udpWorkers  int              // for each listener
-	names       atomic.Pointer[nameTable]
-	lowMemory   atomic.Bool
-	stopping    atomic.Bool     // refuse new sessions; set with mu held
-	ctx         context.Context // cancelled to abort the remaining sessions
-	abort       context.CancelFunc
-	goroutines  sync.WaitGroup
+	log           *slog.Logger
+	tlsConfig     func() *tls.Config
+	sockets       *listen.Sockets
+	rateBuckets   func() *access.Buckets // allocated at first use
+	pipes         pipePool
+	memory        share.NodeMemory // nil if sessions count nowhere
+	udpWorkers    int              // for each listener
+	names         atomic.Pointer[nameTable]
+	lowMemory     atomic.Bool
+	hasNeighbours atomic.Bool     // the node has a host, or several streams
+	stopping      atomic.Bool     // refuse new sessions; set with mu held
+	ctx           context.Context // cancelled to abort the remaining sessions
+	abort         context.CancelFunc
+	goroutines    sync.WaitGroup
 
 	mu        sync.Mutex
 	streams   map[string]*stream // including removed ones that still have sessions
@@ -125,6 +126,7 @@ func (p *Proxy) Apply(configs map[string]Config, hostNames []string) error {
 			p.listeners[key].assign(p.streams[name])
 		}
 	}
+	p.hasNeighbours.Store(len(configs) > 1 || len(hostNames) > 0)
 	p.names.Store(newNameTable(configs, p.streams, hostNames))
 	for name, s := range p.streams {
 		if _, kept := configs[name]; !kept {

@@ -110,6 +110,9 @@ func (s *stream) sweep(now time.Time) (busy bool) {
 // fitsFiles reports whether a new session leaves enough file descriptors to the rest of the node. TCP sessions have two
 // each, so like HTTP connections they may take half of what a share keeps free.
 func (s *stream) fitsFiles(free int) bool {
+	if !s.proxy.hasNeighbours.Load() {
+		return free > 0
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return share.Allows(s.openSessions, free)

@@ -76,7 +76,7 @@ func (u *udpSession) dial(endpoint string) error {
 	if u.socket, err = dialUDP(address); err != nil {
 		return err
 	}
-	if !u.stream.fitsFiles(machine.FreeFiles(uintptr(u.socket))) {
+	if !u.stream.fitsFiles(machine.FilesAt(uintptr(u.socket)).Free) {
 		closeFD(u.socket)
 		return unix.EMFILE
 	}
