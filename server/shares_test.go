@@ -2,6 +2,7 @@ package server
 
 import (
 	"errors"
+	"io"
 	"net/http"
 	"strings"
 	"syscall"
@@ -73,5 +74,19 @@ func TestSiteWithItsShareOfConnectionsIsRefused(t *testing.T) {
 		if resp, err := visit(t, newClient(), "b.test", "b.test"); err != nil || resp.StatusCode != http.StatusOK {
 			t.Errorf("%s: another site's visitor got %v, %v; want 200", c.name, resp, err)
 		}
+	}
+}
+
+func TestRefusedConnectionLeavesWithoutItsClient(t *testing.T) {
+	e := startWithFullShare(t)
+	for range 5 { // these clients stay open, and would fill the rest
+		c := dialFrom(t, "127.0.0.1", e.httpAddr)
+		io.WriteString(c, "GET / HTTP/1.1\r\nHost: a.test\r\n\r\n")
+		if got, err := io.ReadAll(c); err != nil || !strings.HasPrefix(string(got), "HTTP/1.1 503") {
+			t.Fatalf("got %.20q and %v, want 503 and the end", got, err)
+		}
+		// A lingering connection would discard these bytes, until its timeout ends the test.
+		eventually(t, "the socket is closed", func() bool { _, err := c.Write([]byte("a")); return errors.Is(err, syscall.EPIPE) })
+		eventually(t, "the room is free", func() bool { return e.gate.Connections.OpenCount() == 64 })
 	}
 }

@@ -118,7 +118,7 @@ func (x *Exchange) refuseConnection(hasReply bool) Decision {
 		x.Reply.Fields = append(x.Reply.Fields, message.Field{Name: "retry-after", Value: "1"})
 		x.Refuse(http.StatusServiceUnavailable, "this site has too many connections")
 	}
-	x.Reply.Close, x.Reply.Drain = true, true
+	x.Reply.Drain = true
 	return SendReply
 }
 

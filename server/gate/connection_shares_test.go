@@ -116,7 +116,7 @@ func TestFullShareOfConnectionsRefusesOnlyNewOnes(t *testing.T) {
 	if x := f.request(a, "PURGE", "a.test"); x.Status != 0 {
 		t.Errorf("a purge got %d, want a handler", x.Status)
 	}
-	if x := f.request(a, http.MethodGet, "a.test"); x.Status != http.StatusServiceUnavailable || !x.Reply.Close || !x.Reply.Drain {
+	if x := f.request(a, http.MethodGet, "a.test"); x.Status != http.StatusServiceUnavailable || !x.Reply.Drain {
 		t.Errorf("a new connection got %+v, want 503 and its end", x.Reply)
 	}
 	if x := f.request(a, http.MethodGet, "b.test"); x.Status != 0 {
@@ -191,7 +191,7 @@ func TestSiteIsNotRefusedForConnectionsThatNameNoSite(t *testing.T) {
 	var last *Exchange
 	got := f.connectUpTo(2000, func(a *Admission) bool {
 		last = f.request(a, http.MethodGet, "removed.test")
-		return !last.Reply.Close
+		return !last.Reply.Drain
 	})
 	if got != 1600 || last.Status != http.StatusMisdirectedRequest {
 		t.Errorf("an unknown host kept %d connections and then got %d, want 1,600 and still 421", got, last.Status)
