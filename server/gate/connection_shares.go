@@ -19,7 +19,7 @@ const (
 	quicConnectionBytes  = 64 << 10
 	// A group with under 1/connectionHolderDivisor of what is in use has not caused a shortage.
 	connectionHolderDivisor = 3
-	// A group beyond its share of the memory may have 1/turnoverDivisor more connections than when it got there.
+	// A group beyond its share of the memory may hold 1/turnoverDivisor more than when it got there.
 	turnoverDivisor = 64
 )
 
@@ -30,9 +30,9 @@ var unservedGroup = group{site: "no host"}
 // its own lock while it decides, and Connections.mu is taken before that lock.
 type connectionLedgers struct {
 	count, bytes share.Ledger[group]
-	// countMax limits the groups that are beyond their share of the memory. They still replace their visitors, because
+	// bytesMax limits the groups that are beyond their share of the memory. They still replace their visitors, because
 	// another group's requests may have taken what was free.
-	countMax map[group]int
+	bytesMax map[group]int
 }
 
 // connectionPlace is what one connection holds in connectionLedgers.
@@ -84,7 +84,7 @@ func (a *Admission) AdmitStream(stream string) bool {
 	return a.admitGroup(group{origin: share.StreamGroup(stream)}, 0) // the session counts its own memory
 }
 
-// admitConnection counts a connection that has no group yet toward the request's. A permitted purge is never refused.
+// admitConnection counts a connection that has no group yet toward the request's. A purge is not refused.
 func (x *Exchange) admitConnection() bool {
 	a, rt := x.Admission, x.Request.Route
 	if a == nil || a.hasGroup.Load() {
@@ -93,7 +93,7 @@ func (x *Exchange) admitConnection() bool {
 	owner, bytes := unservedGroup, plainConnectionBytes
 	switch {
 	case rt == nil:
-	case isTrustedPurge(&x.Request):
+	case rt.IsPurge(x.Request.Method):
 		return true
 	case rt.Origin == "": // a host that only redirects has connections too
 		owner = group{site: rt.Host}
@@ -132,7 +132,11 @@ func (a *Admission) admitGroup(owner group, bytes int) bool {
 		return true
 	}
 	if limit, isOver := a.exceededLimit(owner); isOver {
-		g.stats.ConnectionShares.CountRefusal(share.GroupOverShare, owner.origin)
+		why := share.OverShare
+		if s.connections.count.HeldByGroup(owner) >= max(a.connections.OpenCount(), a.files.Open)/connectionHolderDivisor {
+			why = share.GroupOverShare
+		}
+		g.stats.ConnectionShares.CountRefusal(why, owner.origin)
 		return a.connections.countRefusal(limit)
 	}
 	s.connections.count.Take(holder{Group: owner}, 1)
@@ -148,14 +152,13 @@ func (a *Admission) exceededLimit(owner group) (limit Refusal, isOver bool) {
 	g := a.connections.gate
 	s, limits := &g.memoryShares, g.Limits()
 	held := s.connections.count.HeldByGroup(owner)
-	isOverShare := func(open, free int) bool { return held >= open/connectionHolderDivisor && !share.Allows(held/2, free) }
 	others := a.connections.OpenCount() - 1 // this connection is open already
 	switch {
 	case !limits.dividesNode() || held < share.LimitMin:
 		return 0, false
-	case isOverShare(others, limits.Connections-others):
+	case !share.Allows(held/2, limits.Connections-others):
 		return TooManyConnections, true
-	case isOverShare(a.files.Open, a.files.Free):
+	case !share.Allows(held/2, a.files.Free):
 		return TooManyFiles, true
 	}
 	return LowMemory, !s.fitsConnection(owner)
@@ -169,14 +172,14 @@ func (s *memoryShares) fitsConnection(owner group) bool {
 	bytes := int(part * float64(s.connectionBytes()))
 	isLarge := bytes >= max(shareBytesMin, int(s.measured.Held)/connectionHolderDivisor)
 	if !isLarge || share.Allows(bytes, s.freeBytes()) {
-		delete(c.countMax, owner)
+		delete(c.bytesMax, owner)
 		return true
 	}
-	held := c.count.HeldByGroup(owner)
-	if c.countMax[owner] == 0 {
-		c.countMax[owner] = held + held/turnoverDivisor
+	held := c.bytes.HeldByGroup(owner)
+	if c.bytesMax[owner] == 0 {
+		c.bytesMax[owner] = held + held/turnoverDivisor
 	}
-	return held < c.countMax[owner]
+	return held < c.bytesMax[owner]
 }
 
 // releaseGroup is called once a.released is set.
@@ -188,10 +191,13 @@ func (a *Admission) releaseGroup() {
 		s.connections.count.Release(holder{Group: a.place.group}, 1)
 		s.connections.bytes.Release(holder{Group: a.place.group}, a.place.bytes)
 		if s.connections.count.HeldByGroup(a.place.group) < share.LimitMin {
-			delete(s.connections.countMax, a.place.group)
+			delete(s.connections.bytesMax, a.place.group)
 		}
 	}
 }
+
+// heldByRequests returns the measured memory apart from idle connections. The caller must hold s.mu.
+func (s *memoryShares) heldByRequests() int { return int(s.measured.Held) - s.connectionBytes() }
 
 // connectionBytes returns the measured memory that connections explain and requests do not. A request's count includes
 // its connection, so the estimates for connections never exceed the measurement. The caller must hold s.mu.

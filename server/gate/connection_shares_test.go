@@ -25,7 +25,7 @@ func newConnectionFixture(t *testing.T, limits Limits) *connectionFixture {
 		for _, a := range f.admissions {
 			a.Release()
 		}
-		if ledgers := &f.memoryShares.connections; ledgers.count.Used() != 0 || ledgers.bytes.Used() != 0 || len(ledgers.countMax) != 0 {
+		if ledgers := &f.memoryShares.connections; ledgers.count.Used() != 0 || ledgers.bytes.Used() != 0 || len(ledgers.bytesMax) != 0 {
 			t.Errorf("%d connections and %d bytes remain, want none", ledgers.count.Used(), ledgers.bytes.Used())
 		}
 	})
@@ -86,8 +86,11 @@ func TestOneSiteLeavesConnectionsForOthers(t *testing.T) {
 			if refused != 1 || blamed["a"]+blamed["stream b"] != 1 {
 				t.Errorf("got %d refusals, blamed on %v; want 1, blamed on the site", refused, blamed)
 			}
-			if got := f.connectUpTo(2000, named("b.test")); got != 100 {
-				t.Errorf("another site got %d connections, want the other 100", got)
+			if got := f.connectUpTo(2000, named("b.test")); got != 95 {
+				t.Errorf("a second flood got %d connections, want 16/17 of the other 100", got)
+			}
+			if got := f.connectUpTo(2000, func(a *Admission) bool { return a.AdmitStream("third") }); got != 5 {
+				t.Errorf("a third site got %d connections, want the last 5", got)
 			}
 		})
 	}
@@ -180,11 +183,11 @@ func TestSiteWithManyIdleVisitorsIsServedBesideAFlood(t *testing.T) {
 	}
 }
 
-func TestSiteIsNotRefusedForConnectionsThatNameNoSite(t *testing.T) {
+func TestConnectionsThatNameNoSite(t *testing.T) {
 	f := newConnectionFixture(t, Limits{SeveralOrigins: true})
 	f.connectUpTo(1200, func(*Admission) bool { return true })
-	if got := f.connectUpTo(2000, named("b.test")); got != 500 || f.stats.ConnectionShares.Refused.Load() != 0 {
-		t.Errorf("beside silent connections, a site got %d, want the other 500 and no blame", got)
+	if got := f.connectUpTo(2000, named("b.test")); got != 471 || len(f.stats.ConnectionShares.RefusedByOrigin()) != 0 {
+		t.Errorf("beside silent connections, a site got %d, want 16/17 of the other 500, and no blame", got)
 	}
 
 	f = newConnectionFixture(t, Limits{SeveralOrigins: true})
@@ -223,5 +226,19 @@ func TestStreamAndOnlyOriginShareTheMemory(t *testing.T) {
 		if f.Release(h, got<<20); got != want {
 			t.Errorf("with neighbours: %t: the stream got %d MiB, want %d", hasNeighbours, got, want)
 		}
+	}
+}
+
+func TestIdleConnectionsDoNotMakeAFloodLookSmall(t *testing.T) {
+	f := newConnectionFixture(t, Limits{SeveralOrigins: true})
+	f.connectUpTo(1280, func(a *Admission) bool { return a.AdmitServerName("a.test", true) }) // 80 MiB
+	f.measureHeld(80 << 20)
+	h, grown := share.Holder[string]{Group: "a"}, 0
+	for ; grown < 20 && f.GrowWindow(h, 2<<20/3); grown++ { // counts as 1 MiB
+		f.measureHeld((81 + grown) << 20)
+	}
+	defer f.memoryShares.requests.Release(fromOutside(h), int(f.RequestBytes()))
+	if grown > 10 || f.memoryShares.floor.ended != 1 {
+		t.Errorf("windows took %d of the last 10 MiB, and %d ended transfers fill the floor; want them ended in time", grown, f.memoryShares.floor.ended)
 	}
 }

@@ -65,7 +65,7 @@ func (s *memoryShares) init(memory int64, stats *share.Stats) {
 	s.uploads.Stats = stats
 	s.measured.Bytes = math.MaxInt / 16 // until memory is measured; the rule multiplies it
 	s.floor.init(stats)
-	s.connections.countMax = map[group]int{}
+	s.connections.bytesMax = map[group]int{}
 }
 
 func (s *memoryShares) setMeasurement(measured machine.Headroom) {

@@ -88,7 +88,7 @@ func (g *Gate) updateFloor(measured machine.Headroom) {
 // The caller must hold s.mu.
 func (s *memoryShares) isBystander(h holder) bool {
 	counted := amountsOf(&s.requests, h)
-	return 2*max(counted.client, counted.origin) < max(counted.all, int(s.measured.Held))
+	return 2*max(counted.client, counted.origin) < max(counted.all, s.heldByRequests())
 }
 
 // enterFloor counts bytes for the request until leaveFloor, and reports whether they fit.

@@ -68,7 +68,7 @@ func (s *memoryShares) allowsGrowth(h holder, free func(amounts) int) bool {
 
 // holdsLittle reports whether a client and its origin keep their transfers however little is free. The caller must hold s.mu.
 func (s *memoryShares) holdsLittle(counted amounts) bool {
-	forRequests := int(s.measured.Held) + s.freeBytes()
+	forRequests := s.heldByRequests() + s.freeBytes()
 	return max(counted.client, counted.origin) < max(shareBytesMin, forRequests/smallHolderDivisor)
 }
 
