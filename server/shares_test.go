@@ -3,10 +3,12 @@ package server
 import (
 	"errors"
 	"io"
+	"net"
 	"net/http"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/quic-go/quic-go/http3"
 
@@ -15,10 +17,9 @@ import (
 )
 
 // startWithFullShare returns a server on which a.test has its share of the connections.
-func startWithFullShare(t *testing.T) *edge {
-	const share = 64
+func startWithFullShare(t *testing.T, share int) *edge {
 	e := start(t, setup{
-		config: Config{Limits: Limits{Connections: share + 4, SeveralOrigins: true}},
+		config: Config{Limits: Limits{Connections: share + share/16, SeveralOrigins: true}},
 		hosts:  []route.Host{{Names: []string{"a.test"}, Origin: "a"}, {Names: []string{"b.test"}, Origin: "b"}},
 	})
 	for range share {
@@ -50,7 +51,7 @@ func visit(t *testing.T, c *client, serverName, host string) (*http.Response, er
 
 func TestSiteWithItsShareOfConnectionsIsRefused(t *testing.T) {
 	for protocol := range 4 {
-		e := startWithFullShare(t)
+		e := startWithFullShare(t, 64)
 		newClient := func() *client { return e.clients()[protocol] }
 		c := newClient()
 		awaitClose := func() {
@@ -77,16 +78,41 @@ func TestSiteWithItsShareOfConnectionsIsRefused(t *testing.T) {
 	}
 }
 
-func TestRefusedConnectionLeavesWithoutItsClient(t *testing.T) {
-	e := startWithFullShare(t)
-	for range 5 { // these clients stay open, and would fill the rest
-		c := dialFrom(t, "127.0.0.1", e.httpAddr)
-		io.WriteString(c, "GET / HTTP/1.1\r\nHost: a.test\r\n\r\n")
-		if got, err := io.ReadAll(c); err != nil || !strings.HasPrefix(string(got), "HTTP/1.1 503") {
-			t.Fatalf("got %.20q and %v, want 503 and the end", got, err)
-		}
-		// A lingering connection would discard these bytes, until its timeout ends the test.
-		eventually(t, "the socket is closed", func() bool { _, err := c.Write([]byte("a")); return errors.Is(err, syscall.EPIPE) })
-		eventually(t, "the room is free", func() bool { return e.gate.Connections.OpenCount() == 64 })
+// These clients stay open, and would take the connections that are kept for others.
+func TestConnectionsBeyondTheShareLeaveWithoutTheirClients(t *testing.T) {
+	const share = 320
+	for _, tt := range []struct {
+		name, request string
+		lingering     int
+	}{
+		{"GET", "GET / HTTP/1.1\r\nHost: a.test\r\n\r\n", 0},
+		{"a purge", "PURGE / HTTP/1.1\r\nHost: a.test\r\n\r\n", 0},
+		{"an upload", "POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 9\r\n\r\n", 16},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			e := startWithFullShare(t, share)
+			for range 30 {
+				c := dialFrom(t, "127.0.0.1", e.httpAddr)
+				io.WriteString(c, tt.request)
+				if got, err := io.ReadAll(c); err != nil || !strings.Contains(string(got), "Connection: close") {
+					t.Fatalf("got %q and %v, want a response and the end", got, err)
+				}
+				keepSending(t, c)
+				eventually(t, "the room is free", func() bool { return e.gate.Connections.OpenCount() <= share+tt.lingering })
+			}
+		})
 	}
+}
+
+// keepSending keeps a connection from ending by itself, if it lingers.
+func keepSending(t *testing.T, c net.Conn) {
+	go func() {
+		for t.Context().Err() == nil {
+			c.Write([]byte("a"))
+			select {
+			case <-t.Context().Done():
+			case <-time.After(time.Second):
+			}
+		}
+	}()
 }

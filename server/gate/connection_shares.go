@@ -84,7 +84,8 @@ func (a *Admission) AdmitStream(stream string) bool {
 	return a.admitGroup(group{origin: share.StreamGroup(stream)}, 0) // the session counts its own memory
 }
 
-// admitConnection counts a connection that has no group yet toward the request's. A purge is not refused.
+// admitConnection counts a connection that has no group yet toward the request's, and reports whether the request may
+// run. Beyond the share only a purge may, as the connection's last request.
 func (x *Exchange) admitConnection() bool {
 	a, rt := x.Admission, x.Request.Route
 	if a == nil || a.hasGroup.Load() {
@@ -93,8 +94,6 @@ func (x *Exchange) admitConnection() bool {
 	owner, bytes := unservedGroup, plainConnectionBytes
 	switch {
 	case rt == nil:
-	case rt.IsPurge(x.Request.Method):
-		return true
 	case rt.Origin == "": // a host that only redirects has connections too
 		owner = group{site: rt.Host}
 	default:
@@ -105,7 +104,8 @@ func (x *Exchange) admitConnection() bool {
 	} else if x.TLS != nil {
 		bytes = tlsConnectionBytes
 	}
-	return a.admitGroup(owner, bytes)
+	x.DrainsConnection = !a.admitGroup(owner, bytes)
+	return !x.DrainsConnection || rt != nil && rt.IsPurge(x.Request.Method)
 }
 
 // refuseConnection refuses a request whose connection is beyond its share. hasReply keeps a reply that is ready.
@@ -118,7 +118,6 @@ func (x *Exchange) refuseConnection(hasReply bool) Decision {
 		x.Reply.Fields = append(x.Reply.Fields, message.Field{Name: "retry-after", Value: "1"})
 		x.Refuse(http.StatusServiceUnavailable, "this site has too many connections")
 	}
-	x.Reply.Drain = true
 	return SendReply
 }
 

@@ -73,7 +73,7 @@ func TestOneSiteLeavesConnectionsForOthers(t *testing.T) {
 			f := newConnectionFixture(t, Limits{SeveralOrigins: way != "stream", StreamHasNeighbours: way == "stream"})
 			admit := map[string]func(*Admission) bool{
 				"server name": named("a.test"),
-				"request":     func(a *Admission) bool { return !f.request(a, http.MethodGet, "a.test").Reply.Drain },
+				"request":     func(a *Admission) bool { return !f.request(a, http.MethodGet, "a.test").DrainsConnection },
 				"stream":      func(a *Admission) bool { return a.AdmitStream("b") },
 			}[way]
 			if got := f.connectUpTo(2000, admit); got != 1600 {
@@ -116,13 +116,13 @@ func TestFullShareOfConnectionsRefusesOnlyNewOnes(t *testing.T) {
 	if !a.AdmitServerName("a.test", false) {
 		t.Error("the handshake of a client that may purge was refused")
 	}
-	if x := f.request(a, "PURGE", "a.test"); x.Status != 0 {
-		t.Errorf("a purge got %d, want a handler", x.Status)
+	if x := f.request(a, "PURGE", "a.test"); x.Status != 0 || !x.DrainsConnection {
+		t.Errorf("a purge got %d, want a handler and the connection's end", x.Status)
 	}
-	if x := f.request(a, http.MethodGet, "a.test"); x.Status != http.StatusServiceUnavailable || !x.Reply.Drain {
+	if x := f.request(a, http.MethodGet, "a.test"); x.Status != http.StatusServiceUnavailable || !x.DrainsConnection {
 		t.Errorf("a new connection got %+v, want 503 and its end", x.Reply)
 	}
-	if x := f.request(a, http.MethodGet, "b.test"); x.Status != 0 {
+	if x := f.request(a, http.MethodGet, "b.test"); x.Status != 0 || x.DrainsConnection {
 		t.Errorf("another site's request on that connection got %d, want a handler", x.Status)
 	}
 }
@@ -194,7 +194,7 @@ func TestConnectionsThatNameNoSite(t *testing.T) {
 	var last *Exchange
 	got := f.connectUpTo(2000, func(a *Admission) bool {
 		last = f.request(a, http.MethodGet, "removed.test")
-		return !last.Reply.Drain
+		return !last.DrainsConnection
 	})
 	if got != 1600 || last.Status != http.StatusMisdirectedRequest {
 		t.Errorf("an unknown host kept %d connections and then got %d, want 1,600 and still 421", got, last.Status)
