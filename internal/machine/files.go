@@ -14,7 +14,7 @@ const FilesReserveDivisor = 16
 
 // Files is the state of the file descriptors when a new one was opened.
 type Files struct {
-	// Open is the least that were open, and Free the most that were left outside the reserve.
+	// At least Open descriptors were in use, and at most Free were left outside the reserve.
 	Open, Free int
 }
 

@@ -26,7 +26,7 @@ const (
 // unservedGroup has the connections whose first request names no host of this node.
 var unservedGroup = group{site: "no host"}
 
-// connectionLedgers records whose the connections are. memoryShares.mu guards it, because an engine may hold
+// connectionLedgers records which groups hold the connections. memoryShares.mu guards it, because an engine may hold
 // its own lock while it decides, and Connections.mu is taken before that lock.
 type connectionLedgers struct {
 	count, bytes share.Ledger[group]

@@ -49,8 +49,8 @@ func (r *Connections) updateCrowded() {
 	r.nearlyFull.Store(16*open > 15*allowed && open <= fitting)
 }
 
-// NearlyFull reports whether a crowded node has less than a sixteenth of one site's connections left. Only then do
-// HTTP/1.1 connections make way, because a request that meets their close is lost.
+// NearlyFull reports whether a crowded node is within a sixteenth of the most connections that one site can get.
+// Only then do HTTP/1.1 connections make way, because a request that meets their close is lost.
 func (r *Connections) NearlyFull() bool { return r.nearlyFull.Load() }
 
 // UnackedBytes returns how many bytes TCP still holds for the client of c. If c is closed before they have

@@ -35,7 +35,7 @@ type tcpShares struct {
 	nextAt   time.Time
 }
 
-// recordTCPTransfer is called when a transfer begins. The guard of a large node measures only once a second.
+// recordTCPTransfer measures during a burst of new transfers, because the guard of a large node does so only once a second.
 func (g *Gate) recordTCPTransfer() {
 	if g.hooks.TCPMemory != nil && g.tcpShares.transfers.Add(1)%tcpTransfersMax == 0 {
 		g.measureTCPMemory()
