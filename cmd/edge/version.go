@@ -10,7 +10,7 @@ import (
 )
 
 // release is the version of a build without a Git tag. The Makefile reads this line.
-const release = "0.13"
+const release = "0.14"
 
 // versionCmd prints the version of edge, the Go version and the platform.
 type versionCmd struct{}
