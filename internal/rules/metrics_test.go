@@ -1,4 +1,4 @@
-package edgecdn
+package rules
 
 import (
 	"io/fs"
@@ -13,6 +13,7 @@ import (
 // Something must name each metric: an alert, a Grafana panel, a problem, or a page other than the list of metrics.
 // The metrics in testdata/unread-metrics.txt were released without that. Add none there.
 func TestEveryNewMetricHasAReader(t *testing.T) {
+	t.Chdir(moduleRoot)
 	const list = "docs/reference/metrics.md"
 	read := func(path string) string {
 		text, err := os.ReadFile(path)
@@ -33,7 +34,7 @@ func TestEveryNewMetricHasAReader(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	exempt := strings.Fields(read("testdata/unread-metrics.txt"))
+	exempt := strings.Fields(read("internal/rules/testdata/unread-metrics.txt"))
 	for _, row := range regexp.MustCompile("(?m)^\\| `(edge_\\w+)").FindAllStringSubmatch(read(list), -1) {
 		if name := row[1]; !slices.Contains(exempt, name) && !strings.Contains(readers.String(), name) {
 			t.Errorf("nothing reads %s: name it in an alert, a panel, a problem or a guide, or delete it", name)

@@ -1,4 +1,4 @@
-package edgecdn
+package rules
 
 import (
 	"os/exec"
@@ -8,6 +8,7 @@ import (
 
 // Scripts and habits may still use these targets.
 func TestOtherMakeTargetsWorkWithoutBeingListed(t *testing.T) {
+	t.Chdir(moduleRoot)
 	help, err := exec.Command("make", "help").Output()
 	if err != nil {
 		t.Skipf("SKIPPED: make does not run: %v", err)

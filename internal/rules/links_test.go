@@ -1,4 +1,4 @@
-package edgecdn
+package rules
 
 import (
 	"go/ast"
@@ -21,6 +21,7 @@ var (
 // Every link points to an existing file and heading. The test checks the subset of the documents that
 // tools/documents.sh copies into the .deb, the .rpm and the tarball.
 func TestLinks(t *testing.T) {
+	t.Chdir(moduleRoot)
 	root := t.TempDir()
 	if out, err := exec.Command("tools/documents.sh", root).CombinedOutput(); err != nil {
 		t.Fatalf("tools/documents.sh: %v\n%s", err, out)
@@ -42,6 +43,7 @@ func TestLinks(t *testing.T) {
 }
 
 func TestReadmeLinksEveryPage(t *testing.T) {
+	t.Chdir(moduleRoot)
 	readme := prose(t, "README.md")
 	for _, page := range pagesIn(t, "docs") {
 		if !strings.Contains(readme, "("+page+")") {
@@ -51,6 +53,7 @@ func TestReadmeLinksEveryPage(t *testing.T) {
 }
 
 func TestIndexListsEveryPage(t *testing.T) {
+	t.Chdir(moduleRoot)
 	const index = "docs/README.md"
 	text := prose(t, index)
 	for _, page := range pagesIn(t, "docs") {
@@ -62,6 +65,7 @@ func TestIndexListsEveryPage(t *testing.T) {
 
 // One table maps releases to commits. Elsewhere a release has its number, which shows the order.
 func TestPagesNameReleasesByNumber(t *testing.T) {
+	t.Chdir(moduleRoot)
 	rows := regexp.MustCompile("(?m)^\\| ([0-9.]+) \\| `([0-9a-f]{7})").FindAllStringSubmatch(prose(t, "docs/changelog.md"), -1)
 	if len(rows) < 4 {
 		t.Fatalf("the table of releases has %d commits, want at least 4", len(rows))
@@ -78,6 +82,7 @@ func TestPagesNameReleasesByNumber(t *testing.T) {
 
 // Readers search for standard terms, so each must be in a heading or name a glossary entry.
 func TestStandardTermsCanBeFound(t *testing.T) {
+	t.Chdir(moduleRoot)
 	titles := regexp.MustCompile(`(?m)^\| [^|]+`).FindAllString(prose(t, "docs/reference/glossary.md"), -1)
 	for _, page := range pagesIn(t, "docs") {
 		titles = append(titles, markdownHeading.FindAllString(prose(t, page), -1)...)
@@ -92,6 +97,7 @@ func TestStandardTermsCanBeFound(t *testing.T) {
 
 // The guides describe tasks. Exact rules belong in docs/reference, and the history of releases in git.
 func TestGuidesStayShort(t *testing.T) {
+	t.Chdir(moduleRoot)
 	hash, digit := regexp.MustCompile(`\b[0-9a-f]{7}\b`), regexp.MustCompile(`[0-9][a-f]|[a-f][0-9]`)
 	history := regexp.MustCompile(`(?i)\b(earlier|older|previous)\s+releases?\b`)
 	for _, page := range pagesIn(t, "docs/guides") {
@@ -114,6 +120,7 @@ func TestGuidesStayShort(t *testing.T) {
 
 // ARCHITECTURE.md is a map. Details belong in docs/internals.
 func TestArchitectureStaysShort(t *testing.T) {
+	t.Chdir(moduleRoot)
 	const wordsMax = 2550
 	text, err := os.ReadFile("ARCHITECTURE.md")
 	if err != nil {
@@ -126,6 +133,7 @@ func TestArchitectureStaysShort(t *testing.T) {
 
 // Every Go file and test that a page names exists. A page may omit the leading directories of a file.
 func TestPagesNameRealFilesAndTests(t *testing.T) {
+	t.Chdir(moduleRoot)
 	known := map[string]bool{
 		// Files of quic-go.
 		"internal/congestion/interface.go": true, "internal/ackhandler/sent_packet_handler.go": true,
