@@ -319,6 +319,43 @@ func TestModifiedFiles(t *testing.T) {
 	want(t, "active", f.cfg.Active.Load(), 0)
 }
 
+// The cache stores each slice as soon as it is complete, so an error at the end of the body would come too late.
+func TestOverwrittenFileYieldsNoNewBytes(t *testing.T) {
+	for _, ranges := range []string{"", "bytes=1000-199999", "bytes=0-999,200000-"} {
+		f, dir := newFixture(t, map[string]string{"a.bin": strings.Repeat("<", 300_000)}, nil)
+		resp, err := f.do("GET", "/a.bin", "Range", ranges)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer resp.Body.Close()
+		if _, err := io.ReadFull(resp.Body, make([]byte, 500)); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(filepath.Join(dir, "a.bin"), []byte(strings.Repeat(">", 300_000)), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		rest, err := io.ReadAll(resp.Body)
+		want(t, ranges+": the error", err, errChanged)
+		want(t, ranges+": bytes of the new version", strings.Count(string(rest), ">"), 0)
+	}
+}
+
+// A deploy that renames a new file over the old one does not end the downloads of the old file.
+func TestReplacedFileIsReadToItsEnd(t *testing.T) {
+	f, dir := newFixture(t, map[string]string{"a.bin": "old", "next.bin": "new"}, nil)
+	resp, err := f.do("GET", "/a.bin")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	if err := os.Rename(filepath.Join(dir, "next.bin"), filepath.Join(dir, "a.bin")); err != nil {
+		t.Fatal(err)
+	}
+	body, err := io.ReadAll(resp.Body)
+	want(t, "the error", err, nil)
+	want(t, "the body", string(body), "old")
+}
+
 // Absolute symlinks and other Unicode normalization forms resolve to files inside the directory, and
 // never outside it.
 func TestAbsoluteSymlinksAndUnicodeForms(t *testing.T) {
