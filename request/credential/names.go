@@ -1,7 +1,6 @@
-package route
-
-// credential_names.go guesses from the name of a header or cookie whether it identifies a client. A match makes edge
+// Package credential guesses from the name of a header or cookie whether it identifies a client. A match makes edge
 // more careful, so a wrong one costs only a hit. Hits on pages ask, so nothing here allocates.
+package credential
 
 import (
 	"math/bits"
@@ -63,8 +62,8 @@ var wordsByStart = func() (table [32][32]uint32) {
 	return table
 }()
 
-// IsCredentialHeader reports whether a header's name, in lower case, is like X-API-Key, X-Session-Id or Remote-User.
-func IsCredentialHeader(name string) bool {
+// IsHeader reports whether a header's name, in lower case, is like X-API-Key, X-Session-Id or Remote-User.
+func IsHeader(name string) bool {
 	switch name {
 	case "accept", "accept-encoding", "accept-language", "cache-control", "connection", "cookie", "host",
 		"if-modified-since", "if-none-match", "priority", "referer", "sec-ch-ua", "sec-ch-ua-mobile",

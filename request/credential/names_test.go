@@ -1,4 +1,4 @@
-package route
+package credential
 
 import (
 	"strings"
@@ -13,8 +13,8 @@ func TestCredentialHeaderNames(t *testing.T) {
 		"npm-session x-nuget-session-id accept range x-keyboard x-requested-with next-router-state-tree k x": false,
 	} {
 		for name := range strings.FieldsSeq(names) {
-			if got := IsCredentialHeader(name); got != want {
-				t.Errorf("IsCredentialHeader(%q) = %t", name, got)
+			if got := IsHeader(name); got != want {
+				t.Errorf("IsHeader(%q) = %t", name, got)
 			}
 		}
 	}
