@@ -18,7 +18,7 @@ import (
 //
 // Escapes are decoded only once, so %252F is unchanged. These steps apply the most permissive
 // interpretation: if origins could disagree on a path's route, its raw and normalised forms match
-// different routes and Match refuses it. interpretation.go makes an exception for "%2F".
+// different routes and Match refuses it. guard_interpretation.go makes an exception for "%2F".
 
 const upperHex = "0123456789ABCDEF"
 

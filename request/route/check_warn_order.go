@@ -1,6 +1,6 @@
 package route
 
-// warn_order.go reports rules in the order of a CDN that takes the first match, and so lists specific paths first.
+// check_warn_order.go reports rules in the order of a CDN that takes the first match, and so lists specific paths first.
 
 import (
 	"reflect"

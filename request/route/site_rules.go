@@ -1,6 +1,6 @@
 package route
 
-// siterules.go limits what the _headers and _redirects files of a published site can do. Their
+// site_rules.go limits what the _headers and _redirects files of a published site can do. Their
 // rewrites do not follow from the configuration, so they are checked when the file is fetched.
 
 import (

@@ -1,6 +1,6 @@
 package route
 
-// replaced.go records when a reload has replaced a table. Requests in flight keep its routes, and what they fetch
+// keys_replaced.go records when a reload has replaced a table. Requests in flight keep its routes, and what they fetch
 // follows the old settings. So it must not count as newer than a purge that came after the reload.
 
 // SetReplaced records that another table takes effect at a purge order, which must be above 0.

@@ -1,6 +1,6 @@
 package route
 
-// warn_redirect.go finds mistakes in redirects. Browsers remember a permanent redirect long
+// check_warn_redirect.go finds mistakes in redirects. Browsers remember a permanent redirect long
 // after it is corrected.
 
 import (

@@ -1,6 +1,6 @@
 package route
 
-// fixed_pages.go applies the guard to the pages that an origin serves for unknown paths: a try entry without {path},
+// guard_fixed_pages.go applies the guard to the pages that an origin serves for unknown paths: a try entry without {path},
 // and the top 404 page of a published site. The public paths of a protected application need such a page too, so
 // only a restriction that singles it out counts.
 

@@ -1,6 +1,6 @@
 package route
 
-// left_open.go refuses restrictions that would leave open what their author meant to protect. Each message names a
+// check_left_open.go refuses restrictions that would leave open what their author meant to protect. Each message names a
 // spelling that works.
 
 import (

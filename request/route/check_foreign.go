@@ -1,6 +1,6 @@
 package route
 
-// foreign.go finds path patterns that match more in other CDNs and frameworks than here. Widening them instead would
+// check_foreign.go finds path patterns that match more in other CDNs and frameworks than here. Widening them instead would
 // lock /wp-content/ with /wp-*, and public rules would open more.
 
 import (

@@ -1,6 +1,6 @@
 package route
 
-// restrictions.go works out which checks a route and a set of rules put on a request.
+// guard_restrictions.go works out which checks a route and a set of rules put on a request.
 
 import (
 	"cmp"

@@ -1,6 +1,6 @@
 package route
 
-// audience.go hashes the settings that determine which clients may access a host's published site.
+// keys_audience.go hashes the settings that determine which clients may access a host's published site.
 
 import (
 	"crypto/sha256"

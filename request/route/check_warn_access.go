@@ -1,6 +1,6 @@
 package route
 
-// warn_access.go reports restrictions that may not reach as far as their author expects, or further.
+// check_warn_access.go reports restrictions that may not reach as far as their author expects, or further.
 
 import (
 	"fmt"
@@ -107,7 +107,7 @@ func (w *accessWarnings) warnInsidePublic(inner namedPolicy, enclosing []namedPo
 	}
 }
 
-// warnPublicExtension reports a pattern such as "*.html". For "*.css", edge itself withholds pages; see extensions.go.
+// warnPublicExtension reports a pattern such as "*.html". For "*.css", edge itself withholds pages; see guard_extensions.go.
 func (w *accessWarnings) warnPublicExtension(at string, patterns []string) {
 	for k, pattern := range patterns {
 		if isExtensionPattern(pattern) && !isFileExtensionPattern(pattern) {

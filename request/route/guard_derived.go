@@ -1,6 +1,6 @@
 package route
 
-// derived.go applies the guard to derived paths, the other paths that a request's content may come
+// guard_derived.go applies the guard to derived paths, the other paths that a request's content may come
 // from: the result of a rewrite, try candidates, index files and precompressed copies. They all follow
 // from the configuration, so they are checked before the cache lookup.
 

@@ -1,6 +1,6 @@
 package route
 
-// sharing.go finds the settings that keep members' responses out of the cache. When one is added or changed, what was
+// keys_sharing.go finds the settings that keep members' responses out of the cache. When one is added or changed, what was
 // fetched with credentials before is no longer used. No other change of who or what serves a URL removes anything:
 // operators make those in an incident, when they need their stale copies.
 

@@ -1,6 +1,6 @@
 package route
 
-// extensions.go finds the requests that only their file extension has let in. A public rule for "*.css" also matches
+// guard_extensions.go finds the requests that only their file extension has let in. A public rule for "*.css" also matches
 // /account.css and /account/a.css, which some applications answer with the account's page. The guard cannot know
 // that, so it marks the route with FilesOnly, and package proxy judges the response. A write would have its effect
 // before there is a response, so the guard refuses it.

@@ -1,6 +1,6 @@
 package route
 
-// other_paths.go finds restricted content that is also served under an open path of the same host,
+// check_other_paths.go finds restricted content that is also served under an open path of the same host,
 // because of the restricted path's rewrite or because origins overlap. The guard cannot refuse the open
 // path: with a password and strip_prefix on /preview/*, that path is the public site itself. So the operator must
 // decide. The file also reports the opposite case, a configured path that the guard refuses.

@@ -1,6 +1,6 @@
 package route
 
-// fold.go folds paths: all spellings that some origin treats as the same path map to one string, which
+// guard_fold.go folds paths: all spellings that some origin treats as the same path map to one string, which
 // is decoded, in NFC, in lower case and without empty segments. Only access checks use this form.
 
 import (

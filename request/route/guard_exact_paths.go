@@ -1,6 +1,6 @@
 package route
 
-// exact_paths.go closes the paths below a restricted exact path. In nginx, "location /admin" is a prefix, so whoever
+// guard_exact_paths.go closes the paths below a restricted exact path. In nginx, "location /admin" is a prefix, so whoever
 // puts a password on /admin may mean /admin/users too. edge cannot know, so it neither serves that path nor asks for
 // the password, until the configuration says who may use it.
 
@@ -24,7 +24,7 @@ type closedFolder struct {
 }
 
 // mayMeanFolder reports whether a pattern matches no path below it, and has no final slash. A restriction on
-// "/admin/" or "/" is checked when the configuration is loaded (left_open.go).
+// "/admin/" or "/" is checked when the configuration is loaded (check_left_open.go).
 func mayMeanFolder(pattern string) bool {
 	return strings.HasPrefix(pattern, "/") && !strings.HasSuffix(pattern, "/") && !strings.HasSuffix(pattern, "*")
 }

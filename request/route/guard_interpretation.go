@@ -2,7 +2,7 @@ package route
 
 import "edgecdn/internal/buffers"
 
-// interpretation.go chooses the route and rules for a path that is not normalised. If the raw and the
+// guard_interpretation.go chooses the route and rules for a path that is not normalised. If the raw and the
 // normalised path match different routes or rules, the request is refused, unless "%2F" is the only
 // cause: npm and GitLab use it in names. Such a request is served under an interpretation that the
 // guard accepts, which must have the restrictions of both. It bypasses the cache, because the origin
