@@ -48,7 +48,7 @@ func probeGuestContent(_ dice, s *comboSite) {
 		}})
 }
 
-// sharingRows has responses for each row of the table in docs/reference/http.md, with the credentials whose response
+// sharingRows has responses for each row of the table in docs/reference/http-caching.md, with the credentials whose response
 // everybody may get. The default is text with a plain max-age.
 var sharingRows = []struct {
 	header []string

@@ -38,7 +38,7 @@ var (
 	forbidsSharing  = regexp.MustCompile(`private|no-store|no-cache`)
 )
 
-// originPermitsSharing is the table in docs/reference/http.md, for a header that a shared cache may read.
+// originPermitsSharing is the table in docs/reference/http-caching.md, for a header that a shared cache may read.
 func originPermitsSharing(header http.Header) bool {
 	if targeted := header.Get("CDN-Cache-Control") + header.Get("Surrogate-Control"); targeted != "" {
 		return positiveMaxAge.MatchString(targeted) && !forbidsSharing.MatchString(targeted)

@@ -23,7 +23,7 @@ func sharedCredentials(rt *route.Route, status int, response string) string {
 	return strings.Join(shared, " ")
 }
 
-// The cases follow the table in docs/reference/http.md.
+// The cases follow the table in docs/reference/http-caching.md.
 func TestOnlyTheOriginPermitsSharing(t *testing.T) {
 	const all, image = "cookie x-api-key authorization", "content-type: image/png|"
 	override := ruled(route.Freshness{Lifetime: time.Minute, Force: true, Status: []string{"200", "3xx"},

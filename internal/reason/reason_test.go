@@ -23,7 +23,7 @@ func readManual(t *testing.T, page string) string {
 func TestEveryReasonIsDocumented(t *testing.T) {
 	const page = "guides/not-cached.md"
 	guide := readManual(t, page)
-	reference := readManual(t, "reference/http.md")
+	reference := readManual(t, "reference/http-caching.md")
 	documented := map[string]bool{}
 	rowWithToken := regexp.MustCompile("(?m)^\\|[^|\n]*\\| `([a-z-]+)` \\|[^|\n]*\\|$")
 	guide = rowWithToken.ReplaceAllStringFunc(guide, func(got string) string {
@@ -42,7 +42,7 @@ func TestEveryReasonIsDocumented(t *testing.T) {
 			t.Errorf("want a remedy for %s in table.go, and a row in %s", token, page)
 		}
 		if row.text == "" && !strings.Contains(reference, "`"+token+"`") {
-			t.Errorf("want %s in http.md", token)
+			t.Errorf("want %s in http-caching.md", token)
 		}
 	}
 	if *update && !t.Failed() {

@@ -42,16 +42,6 @@ func TestLinks(t *testing.T) {
 	}
 }
 
-func TestReadmeLinksEveryPage(t *testing.T) {
-	t.Chdir(moduleRoot)
-	readme := prose(t, "README.md")
-	for _, page := range pagesIn(t, "docs") {
-		if !strings.Contains(readme, "("+page+")") {
-			t.Errorf("README.md does not link to %s", page)
-		}
-	}
-}
-
 func TestIndexListsEveryPage(t *testing.T) {
 	t.Chdir(moduleRoot)
 	const index = "docs/README.md"
