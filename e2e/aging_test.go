@@ -1,7 +1,10 @@
 package e2e
 
-// The aging test puts a cluster through many random operations. Node 0 is never restarted, node 1 keeps
-// its disk, and node 2 is replaced. aging_limits_test.go limits their resource use at the end.
+// The aging test takes three nodes through random restarts, reloads, purges, publishes and replacements. Node 0 is
+// never restarted, node 1 keeps its disk, and node 2 is replaced. At the end, heap, goroutines, open files and metric
+// series must be near those of a young node, and each kind of file within its limit in fileLimits
+// (aging_limits_test.go). A new file in the data directory needs a line there. TestSoakAging runs for EDGE_SOAK, and
+// also fills the purge log. Both tests take EDGE_SEED and EDGE_BIN.
 
 import (
 	"encoding/json"

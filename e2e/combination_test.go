@@ -1,8 +1,45 @@
 package e2e
 
-// The combination test generates configurations that mix features, sends concurrent visitors to
-// real nodes, and checks every response and origin request. Probes, which are fixed series of
-// requests, precede the random traffic. See CONTRIBUTING.md.
+// The combination test generates configurations that mix features, on one node for odd seeds and on three for even
+// seeds. Visitors with unique markers and addresses use HTTP/1.1, 2 and 3 during purges, publishes, reloads and
+// restarts. The test checks that:
+//
+//  1. No visitor's marker appears in another visitor's response or origin request.
+//  2. Protected bytes reach nobody without credentials, under any spelling of the path, and a refused request does
+//     not reach the origin.
+//  3. A complete body is what the origin sent or what was published, and nothing purged is served after its receipt.
+//  4. A request whose response is not storable reaches the origin exactly once, also through owners and shields.
+//     With cache.key.only, one request without the cookies may precede it. A guest fetch may follow it.
+//  5. Valid requests succeed, a static file that is requested only with cookies becomes a hit, and no node panics.
+//  6. No valid signature appears in logs, API responses or another visitor's response, and a token with hosts sees
+//     no other host.
+//  7. At the end, nobody holds a share of any limit, or a part of the memory reserve.
+//  8. Bytes that the origin has sent only to a credential reach nobody else, unless the origin has permitted that.
+//  9. A prefetch that edge has offered reaches no origin and no login service.
+//
+// Probes, which are fixed series of requests to sites with fixed settings, precede the random traffic. Two of the
+// four fixed seeds have sites with missing files instead. The last rounds each fill one resource, such as the disk or
+// the connections. In most of them, a site or a client takes its whole share, and another site must be served as
+// usual. A round that needs a loop device, a control group or a mount namespace is skipped without it. The shares of
+// purges, published sites, previews and an owner's memory are tested only in their packages.
+//
+// Without EDGE_FULL the test runs seed 1. With EDGE_FULL=1 it runs the four fixed seeds, and also fails if a feature
+// or an outcome was never exercised. edge is then built with the tag poison, which overwrites released buffers; so
+// return new pooled buffers with poison.Put. A seed fixes the configuration and the requests, but not their timing.
+//
+// To add a feature, add its settings and a resource that depends on them to comboFeatures:
+//
+//	{"key.headers", onApplication, 30, func(d dice, s *comboSite) { // on 30 % of the applications
+//		s.host.add(`cache: {key: {headers: [X-Visitor]}}`)
+//		s.serve(comboResource{path: "/tenant", reads: readsHeader("X-Visitor")})
+//	}},
+//
+// A new key input, storing rule or access check also needs a probe: requests that differ only in what the new code
+// looks at. They are sent in order, backwards and concurrently, and each must get its own variant. Remove the new code
+// once, and check that EDGE_SEED=1 fails.
+//
+//	s.probe(comboResource{path: "/tenant", reads: readsHeader("X-Tenant")},
+//		memberA.with("X-Tenant", "a"), memberB.with("X-Tenant", "b"), guestC)
 
 import (
 	"fmt"

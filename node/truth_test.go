@@ -2,7 +2,8 @@ package node
 
 // truth_test.go drives three nodes through outages, recoveries, restarts and uncacheable responses in simulated
 // time, and compares every problem, explanation and receipt with what really happened. A node may say that it does
-// not know. It must never say something false.
+// not know. It must never say something false, and a problem that isTrue does not know counts as false.
+// EDGE_SEED and EDGE_SEEDS choose other seeds.
 
 import (
 	"fmt"

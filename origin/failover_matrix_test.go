@@ -1,5 +1,10 @@
 package origin_test
 
+// The failover matrix takes each set-up of an origin through each event, in simulated time. Each cell has limits for
+// failed requests, slow requests and the origin's load in testdata/failover-limits.txt. -short plays two of the
+// events. After a change to the rules in docs/internals/failover.md, run the test with -update, which takes minutes,
+// and justify each limit that rises by more than the jitter.
+
 import (
 	"context"
 	"flag"
@@ -119,8 +124,6 @@ func (c cost) exceeds(limit cost) bool {
 	return c.failed > limit.failed || c.slow > limit.slow || c.load > limit.load
 }
 
-// TestFailoverMatrix takes each set-up through each event. Run it with -update after a change of the rules, and
-// justify each limit that rises by more than the jitter.
 func TestFailoverMatrix(t *testing.T) {
 	if *update {
 		writeLimits(t)

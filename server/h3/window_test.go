@@ -63,7 +63,7 @@ func liveHeapBytes() int64 {
 	return int64(stats.HeapAlloc)
 }
 
-// This also fails if an update of quic-go changes how a stream buffers. See CONTRIBUTING.md.
+// This also fails if an update of quic-go changes how a stream buffers. See docs/internals/changes.md.
 func TestUnreadBodyCountsWithItsMemory(t *testing.T) {
 	for name, messages := range map[string][]string{
 		"full packets":   repeated(1, 500_000),
