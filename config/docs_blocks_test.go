@@ -49,7 +49,7 @@ var blockGuides = map[string]string{
 	"server.tls.acme.eab":      "tls.md#external-account-binding",
 	"server.limits":            "production.md#sizing",
 	"server.access_log":        "operating.md#logs",
-	"server.access_log.send":   "operating.md#send-access-logs",
+	"server.access_log.send":   "operating.md#logs",
 	"store":                    "production.md#sizing",
 	"store.memory":             "production.md#cache-size-and-location",
 	"store.disk":               "production.md#disks",

@@ -1,7 +1,7 @@
 package e2e
 
 // Sites whose files are missing, beside the generated sites of the combination test.
-// See "A site's file is missing" in docs/guides/operating.md.
+// See "A site's file is missing" in docs/guides/many-sites.md.
 
 import (
 	"fmt"

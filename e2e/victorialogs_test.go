@@ -37,7 +37,7 @@ func TestVictoriaLogsGetsEveryLineAfterAMisspeltPath(t *testing.T) {
 	testlevel.RequireRelease(t)
 	const count = 15_000 // more than one file
 	collector := startVictoriaLogs(t)
-	path := regexp.MustCompile("/insert/jsonline[^`]*").FindString(readText(t, "../docs/guides/operating.md"))
+	path := regexp.MustCompile("/insert/jsonline[^`]*").FindString(readText(t, "../docs/reference/logs.md"))
 	config := func(path string) string {
 		return fmt.Sprintf(`data: "{data}"
 admin: {listen: "{admin}"}
