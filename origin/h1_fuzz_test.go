@@ -107,8 +107,7 @@ func parseWithNetHTTP(method string, response []byte) (v parseResult, left int) 
 }
 
 // FuzzAnswer compares h1Client with net/http: any response that h1Client accepts must parse to the same
-// result in net/http. docs/reference/http.md lists the responses that only net/http accepts; see
-// TestStricterThanNetHTTP.
+// result in net/http. TestStricterThanNetHTTP lists the responses that only net/http accepts.
 func FuzzAnswer(f *testing.F) {
 	for _, text := range responseSeeds {
 		f.Add("GET", []byte(text), 7)
@@ -162,7 +161,6 @@ var responseSeeds = []string{
 }
 
 // TestStricterThanNetHTTP lists responses that net/http accepts and h1Client rejects.
-// docs/reference/http.md documents each case.
 func TestStricterThanNetHTTP(t *testing.T) {
 	const head = "HTTP/1.1 200 OK\r\n"
 	for name, text := range map[string]string{

@@ -1,7 +1,7 @@
 package h1
 
 // fuzz_test.go feeds the same bytes to net/http and to this package. If only one accepts an input,
-// stricterFaults or leniencyReason must explain why. docs/reference/http.md lists the cases.
+// stricterFaults or leniencyReason must explain why.
 
 import (
 	"bufio"
@@ -31,8 +31,8 @@ var requestSeeds = []string{
 	"POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n3 \nabc\r\n0\r\n\n",
 }
 
-// stricterFaults lists the faults for which net/http may accept the input; docs/reference/http.md
-// documents them. net/http must reject input with any other fault.
+// stricterFaults lists the faults for which net/http may accept the input.
+// net/http must reject input with any other fault.
 var stricterFaults = map[Fault]string{
 	FaultStartLine:          "a space at the end of the request line, HTTP/0.9",
 	FaultTarget:             "bytes beyond ASCII and controls in the target",

@@ -4,7 +4,7 @@
 // the origin client share.
 //
 // It is strict: input that two recipients could interpret differently is a Fault, so nothing
-// ambiguous is forwarded or cached. docs/reference/http.md lists the cases.
+// ambiguous is forwarded or cached. server/h1/strict.md lists the cases.
 package h1
 
 import (
