@@ -29,7 +29,7 @@ func TestRemoteWordPressExample(t *testing.T) {
 		"GET /post/ | Cookie: comment_author_email_1=ann"+bypass,
 		"GET /wp-login.php"+bypass, "GET /wp-admin/"+bypass,
 		"GET /wp-includes/a.js > 200", "GET /wp-includes/a.js | Cookie: wordpress_logged_in_1=ann > 200"+wantCacheHit)
-	if c := s.explainer().explain(view.ExplainQuery{URL: "http://www.example.com/post/", Method: "GET"}).Copy; c == nil || c.StaleIfError != 86400 {
+	if c := s.explainer().Explain(view.ExplainQuery{URL: "http://www.example.com/post/", Method: "GET"}).Copy; c == nil || c.StaleIfError != 86400 {
 		t.Errorf("explain shows %+v, want a stale window of a day", c)
 	}
 }
@@ -60,7 +60,7 @@ func TestMediaWikiExample(t *testing.T) {
 func TestExplainPointsToTheExamples(t *testing.T) {
 	s := startRuleSite(t, `origins: {web: {url: "WEB"}}`+"\nhosts: [{names: [a.test], origin: web}]")
 	s.expect("a.test", "GET /page | X-Say: Cache-Control: max-age=0 > 200")
-	if e := s.explainer().explain(view.ExplainQuery{URL: "http://a.test/page", Method: "GET"}); !strings.Contains(e.Remedy, "wordpress-remote.yaml") {
+	if e := s.explainer().Explain(view.ExplainQuery{URL: "http://a.test/page", Method: "GET"}); !strings.Contains(e.Remedy, "wordpress-remote.yaml") {
 		t.Errorf("%+v, want a remedy that names the examples", e)
 	}
 }

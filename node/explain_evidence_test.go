@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"edgecdn/admin/view"
+	"edgecdn/node/explain"
 )
 
 func TestExplainSaysOnlyWhatItKnows(t *testing.T) {
@@ -16,12 +17,12 @@ hosts: [{names: [a.test], origin: web}]`)
 	s.awaitRecorded(2)
 	for path, want := range map[string]string{
 		"/broken": "status 500",
-		"/head?q": causeUnknown,
-		"/never":  causeUnknown,
+		"/head?q": explain.CauseUnknown,
+		"/never":  explain.CauseUnknown,
 
 		"/" + strings.Repeat("a", 20_000): "URL is too long to cache",
 	} {
-		e := s.explainer().explain(view.ExplainQuery{URL: "http://a.test" + path})
+		e := s.explainer().Explain(view.ExplainQuery{URL: "http://a.test" + path})
 		if !strings.Contains(e.Why, want) || strings.Contains(e.Remedy, "max-age") || e.Remedy == "" {
 			t.Errorf("%.20s: got %q with the remedy %q, want %q", path, e.Why, e.Remedy, want)
 		}
@@ -33,7 +34,7 @@ func TestResponseForHTTPIsNoLostCopyForHTTPS(t *testing.T) {
 hosts: [{names: [a.test], origin: web}]`)
 	s.expect("a.test", "GET /page > 200")
 	s.awaitRecorded(1)
-	if e := s.explainer().explain(view.ExplainQuery{URL: "https://a.test/page"}); e.Why != causeUnknown {
-		t.Errorf("got %q with the remedy %q, want %q", e.Why, e.Remedy, causeUnknown)
+	if e := s.explainer().Explain(view.ExplainQuery{URL: "https://a.test/page"}); e.Why != explain.CauseUnknown {
+		t.Errorf("got %q with the remedy %q, want %q", e.Why, e.Remedy, explain.CauseUnknown)
 	}
 }

@@ -24,18 +24,18 @@ hosts: [{names: [a.test], origin: web}]`)
 		s.expect("a.test", "GET "+c.path+" | "+c.header+page+" > 200")
 		s.awaitRecorded(2 * (i + 1))
 		url := "http://a.test" + c.path
-		asked := s.explainer().explain(view.ExplainQuery{URL: url, Headers: []string{c.header}})
+		asked := s.explainer().Explain(view.ExplainQuery{URL: url, Headers: []string{c.header}})
 		if asked.Hit || !strings.HasSuffix(asked.Why, "("+c.name+")") || asked.Remedy != c.want.Remedy() {
 			t.Errorf("with %s: got %q and the remedy %q, want the %s named", c.header, asked.Why, asked.Remedy, c.name)
 		}
-		unasked := s.explainer().explain(view.ExplainQuery{URL: url})
+		unasked := s.explainer().Explain(view.ExplainQuery{URL: url})
 		if !unasked.Hit || !strings.Contains(unasked.Note, c.name+" ") || unasked.Remedy != c.want.Remedy() {
 			t.Errorf("%s: got the note %q and the remedy %q, want the %s named", url, unasked.Note, unasked.Remedy, c.name)
 		}
 	}
 	s.expect("a.test", "GET /rare | Cookie: _ga=secret"+page+" > 200")
 	s.awaitRecorded(5)
-	if e := s.explainer().explain(view.ExplainQuery{URL: "http://a.test/rare"}); !strings.Contains(e.Why, "(cookie _ga)") {
+	if e := s.explainer().Explain(view.ExplainQuery{URL: "http://a.test/rare"}); !strings.Contains(e.Why, "(cookie _ga)") {
 		t.Errorf("got %q, want the cookie of the last request named", e.Why)
 	}
 }

@@ -29,7 +29,7 @@ hosts: [{names: [a.test], origin: web}]`)
 		request := "GET " + c.path + " | " + c.headers + " > 200"
 		s.expect("a.test", request, request)
 		s.awaitRecorded(2 * (i + 1))
-		e := s.explainer().explain(view.ExplainQuery{URL: "http://a.test" + c.path})
+		e := s.explainer().Explain(view.ExplainQuery{URL: "http://a.test" + c.path})
 		if e.Reason != c.want.String() || e.Remedy != c.want.Remedy() {
 			t.Errorf("%s: got %q with the remedy %q, want %q with its own", c.path, e.Reason, e.Remedy, c.want)
 		}
@@ -53,7 +53,7 @@ hosts: [{names: [a.test], origin: web, routes: [{path: /bypassed, cache: {bypass
 	}
 	expectLoop := func(url string, want bool) {
 		t.Helper()
-		e := s.explainer().explain(view.ExplainQuery{URL: url, Method: "GET"})
+		e := s.explainer().Explain(view.ExplainQuery{URL: url, Method: "GET"})
 		if strings.Contains(e.Why, "redirect loop") != want || (e.Note == view.RedirectLoopNote) != want {
 			t.Errorf("%s: got the reason %q and the note %q, want a loop in both: %t", url, e.Why, e.Note, want)
 		}
@@ -91,7 +91,7 @@ func TestExplainNamesNoRedirectLoopForAPost(t *testing.T) {
 hosts: [{names: [a.test], origin: web}]`)
 	s.expect("a.test", "GET /page | X-Say: :status: 301; Cache-Control: ; Location: /page > 301")
 	s.awaitRecorded(1)
-	e := s.explainer().explain(view.ExplainQuery{URL: "http://a.test/page", Method: "POST"})
+	e := s.explainer().Explain(view.ExplainQuery{URL: "http://a.test/page", Method: "POST"})
 	if strings.Contains(e.Why, "redirect") || e.Note != "" {
 		t.Errorf("got the reason %q and the note %q, want no loop and no note", e.Why, e.Note)
 	}
@@ -111,16 +111,16 @@ hosts: [{names: [a.test], origin: web}]`)
 			s.await("the next millisecond, the unit of a purge's time", func() bool { return time.Since(looped) > time.Millisecond })
 
 			s.purgeHostThroughLog("b.test")
-			if e := s.explainer().explain(query); e.Note != view.RedirectLoopNote {
+			if e := s.explainer().Explain(query); e.Note != view.RedirectLoopNote {
 				t.Errorf("after a purge of another host: got the note %q, want the loop's", e.Note)
 			}
 			s.purgeHostThroughLog("a.test")
-			if e := s.explainer().explain(query); !strings.Contains(e.Why, "before the last purge") || e.Note != "" {
+			if e := s.explainer().Explain(query); !strings.Contains(e.Why, "before the last purge") || e.Note != "" {
 				t.Errorf("after a purge: got the reason %q and the note %q, want a loop before the last purge, and no note", e.Why, e.Note)
 			}
 			s.expect("a.test", loop)
 			s.awaitRecorded(2)
-			if e := s.explainer().explain(query); e.Note != view.RedirectLoopNote {
+			if e := s.explainer().Explain(query); e.Note != view.RedirectLoopNote {
 				t.Errorf("after another loop: got the note %q, want the loop's", e.Note)
 			}
 		})
@@ -162,7 +162,7 @@ func TestExplainNamesTheLineOfARedirect(t *testing.T) {
 	}
 	s := startRuleSite(t, yaml.String())
 	s.expect("a.test", "GET /old/9999 > 308 | Location: /new/9999", "GET /old/10000 > 404")
-	got := s.explainer().explain(view.ExplainQuery{URL: "http://a.test/old/528"}).Rules
+	got := s.explainer().Explain(view.ExplainQuery{URL: "http://a.test/old/528"}).Rules
 	if want := "hosts[0].redirects[528] at " + s.dir + "/edge.yaml:533"; len(got) != 1 || got[0] != want {
 		t.Errorf("got %q, want only %q", got, want)
 	}

@@ -148,7 +148,7 @@ func TestGuideRaisesTheTimeoutOfOnePath(t *testing.T) {
 		"http://127.0.0.1:9000", hanging.URL, "header_timeout: 10m", "header_timeout: 10ms")
 	s := startRuleSite(t, example)
 	s.expect("www.example.com", "GET /export/a > 504 | Proxy-Status: *error=http_response_timeout*")
-	got := s.explainer().explain(view.ExplainQuery{URL: "http://www.example.com/a", Method: "GET"}).Origin
+	got := s.explainer().Explain(view.ExplainQuery{URL: "http://www.example.com/a", Method: "GET"}).Origin
 	if got != "web" {
 		t.Errorf("other paths use the origin %q, want web", got)
 	}

@@ -9,20 +9,21 @@ import (
 
 	"edgecdn/admin/view"
 	"edgecdn/config"
+	"edgecdn/node/explain"
 	"edgecdn/origin"
 )
 
-func mustOffline(t *testing.T, file string) *Offline {
+func mustOffline(t *testing.T, file string) (*config.Config, *explain.Offline) {
 	t.Helper()
 	cfg, err := config.LoadWithoutSecrets(file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	o, err := NewOffline(cfg)
+	o, err := explain.NewOffline(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return o
+	return cfg, o
 }
 
 // TestExamplesMatchRecordedResponses shows that a running node gives these responses.
@@ -31,7 +32,7 @@ func TestFileIsExplainedLikeTheRecordedResponses(t *testing.T) {
 	compared := 0
 	for _, recording := range recordings {
 		example := "../deploy/examples/" + strings.TrimSuffix(filepath.Base(recording), ".txt") + ".yaml"
-		o := mustOffline(t, example)
+		cfg, o := mustOffline(t, example)
 		_, lines := readRecording(t, recording)
 		for _, line := range lines {
 			request, response, _ := strings.Cut(line, " > ")
@@ -43,7 +44,7 @@ func TestFileIsExplainedLikeTheRecordedResponses(t *testing.T) {
 			if err != nil {
 				t.Fatal(line, err)
 			}
-			if problem := differenceFromRecording(e, o.config.Origins[e.Origin], method, strings.Split(response, " | ")); problem != "" {
+			if problem := differenceFromRecording(e, cfg.Origins[e.Origin], method, strings.Split(response, " | ")); problem != "" {
 				t.Errorf("%s: %s\n  %s", example, line, problem)
 			}
 			compared++
@@ -88,7 +89,7 @@ func TestExamplesMeetTheirExpectations(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		o := mustOffline(t, example)
+		_, o := mustOffline(t, example)
 		for _, want := range cases {
 			if failures, err := o.Check(want); err != nil || failures != nil {
 				t.Error(failures, err)

@@ -264,7 +264,7 @@ func TestServiceWorkerEndsTheOffer(t *testing.T) {
   - {names: [a.test, www.a.test], origin: pages, cache: {prefetch: press}}
   - {names: [b.test], origin: pages, cache: {prefetch: press}}
   - {names: [part.test], routes: [{path: /docs/*, origin: pages, cache: {prefetch: press}}]}`)
-	s.explainer().explain(view.ExplainQuery{URL: "http://a.test/sw.js", Headers: []string{"Service-Worker: script"}})
+	s.explainer().Explain(view.ExplainQuery{URL: "http://a.test/sw.js", Headers: []string{"Service-Worker: script"}})
 	s.expect("a.test", "GET /"+chromiumClick+" > 200"+wantRules)
 	s.expect("www.a.test", "GET /sw.js | Service-Worker: script > 200")
 	s.expect("a.test", "GET /"+chromiumClick+" > 200"+wantNoRules)
@@ -294,12 +294,12 @@ func TestExplainSaysWhyAPageHasNoRules(t *testing.T) {
 		{"a.test/own", "Accept: */*", "no rules: the page has its own"},
 		{"worker.test/", "Accept: */*", "no rules: a client has requested a service worker"},
 	} {
-		got := s.explainer().explain(view.ExplainQuery{URL: tt.url, Headers: []string{tt.header}})
+		got := s.explainer().Explain(view.ExplainQuery{URL: tt.url, Headers: []string{tt.header}})
 		if !strings.Contains(got.Prefetch, tt.want) {
 			t.Errorf("%s with %s: %q, want %q", tt.url, tt.header, got.Prefetch, tt.want)
 		}
 	}
-	got := s.explainer().explain(view.ExplainQuery{URL: "a.test/new", Headers: []string{`Sec-Speculation-Tags: "edge-cache"`}})
+	got := s.explainer().Explain(view.ExplainQuery{URL: "a.test/new", Headers: []string{`Sec-Speculation-Tags: "edge-cache"`}})
 	if got.Action != "responds with 412 itself" {
 		t.Errorf("a prefetch of a miss: %q", got.Action)
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"edgecdn/admin/view"
+	"edgecdn/node/explain"
 	"edgecdn/purge"
 )
 
@@ -110,7 +111,7 @@ func (w *truth) judgeExplanation(n *simNode, path string) {
 	isFresh := time.Since(w.lastGET[path]) < time.Second && !slices.ContainsFunc(w.nodes, func(n *simNode) bool {
 		return w.absent[n.name].within(time.Now(), truthLag)
 	})
-	w.expect(!isFresh || explanation.Summary.Why != causeUnknown, "%s knows nothing of %s after a GET", n.name, path)
+	w.expect(!isFresh || explanation.Summary.Why != explain.CauseUnknown, "%s knows nothing of %s after a GET", n.name, path)
 	if kind == "broken" {
 		w.expect(!strings.Contains(explanation.Summary.Remedy, "max-age") || !isFresh, "a 500 is said to need a TTL")
 	}
@@ -120,7 +121,7 @@ func (w *truth) isExplained(path string, e view.NodeExplanation) bool {
 	kind := pageOf(path)
 	isStorable := kind == "public" || kind == "etag"
 	switch {
-	case e.Why == causeUnknown:
+	case e.Why == explain.CauseUnknown:
 		w.checked["not known"]++
 		return true
 	case e.Copy != nil:

@@ -85,7 +85,7 @@ func (s *ruleSite) observe(row int) (wasHit bool, lines []string) {
 	lines = slices.DeleteFunc(strings.Split(header.String()+body, "\n"), unstableLines.MatchString)
 	lines = append(lines, resp.Status, fmt.Sprint("hit: ", hit), fmt.Sprint("shows its key: ", showsKey))
 	url := "http://" + host + strings.Fields(request)[1]
-	if c := s.explainer().explain(view.ExplainQuery{URL: url, Method: "GET"}).Copy; hit && c != nil {
+	if c := s.explainer().Explain(view.ExplainQuery{URL: url, Method: "GET"}).Copy; hit && c != nil {
 		lines = append(lines, fmt.Sprint("TTL and stale windows: ", c.Lifetime, c.StaleWhileRevalidate, c.StaleIfError))
 	}
 	s.applyPurge(purged.Purge{Kind: purged.Group, Host: host, Name: "news"})

@@ -11,7 +11,7 @@ import (
 
 	"edgecdn/admin/view"
 	"edgecdn/config"
-	"edgecdn/node"
+	"edgecdn/node/explain"
 )
 
 // fileList takes all values that follow its flag, because the shell expands tests/*.yaml to several.
@@ -29,12 +29,12 @@ func (l *fileList) Decode(ctx *kong.DecodeContext) error {
 	return nil
 }
 
-func loadOffline(file string) (*config.Config, *node.Offline, error) {
+func loadOffline(file string) (*config.Config, *explain.Offline, error) {
 	cfg, err := config.LoadWithoutSecrets(file)
 	if err != nil {
 		return nil, nil, configError(err)
 	}
-	offline, err := node.NewOffline(cfg)
+	offline, err := explain.NewOffline(cfg)
 	return cfg, offline, configError(err)
 }
 

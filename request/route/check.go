@@ -11,6 +11,7 @@ import (
 	"edgecdn/internal/authority"
 	"edgecdn/internal/target"
 	"edgecdn/internal/unit"
+	"edgecdn/request/pattern"
 )
 
 // HostsMax is the largest number of hosts in a configuration.
@@ -225,29 +226,29 @@ func validateRoutes(at string, host *Host, origin func(string) string, r reporte
 
 // validatePattern validates a path pattern. It must be normalised, or it could never match both the raw
 // and the normalised path.
-func validatePattern(at, pattern string, r reporter) {
-	switch base := strings.TrimSuffix(pattern, "/*"); {
-	case pattern == "":
+func validatePattern(at, text string, r reporter) {
+	switch base := strings.TrimSuffix(text, "/*"); {
+	case text == "":
 		r.add(at, "is missing: use a path such as /robots.txt or a prefix such as /static/*")
-	case pattern[0] == '*', pattern[0] != '/' && strings.Contains(base, "*"):
-		r.add(at, "%q is not a valid route path: use an exact path such as /robots.txt, or a prefix such as /images/*", pattern)
-	case pattern[0] != '/':
-		r.add(at, "%q must start with a slash: write %q", pattern, "/"+pattern)
-	case len(pattern) > patternMax:
+	case text[0] == '*', text[0] != '/' && strings.Contains(base, "*"):
+		r.add(at, "%q is not a valid route path: use an exact path such as /robots.txt, or a prefix such as /images/*", text)
+	case text[0] != '/':
+		r.add(at, "%q must start with a slash: write %q", text, "/"+text)
+	case len(text) > patternMax:
 		r.add(at, "is longer than %d bytes", patternMax)
-	case strings.ContainsAny(pattern, "?#"):
-		r.add(at, "%q contains a query or fragment: remove it, because routes match only the path", pattern)
+	case strings.ContainsAny(text, "?#"):
+		r.add(at, "%q contains a query or fragment: remove it, because routes match only the path", text)
 	case strings.Contains(base, "*"):
-		r.add(at, "%q has a misplaced wildcard: use /prefix/* or an exact path", pattern)
-	case base != "" && !isNormal(base):
-		suffix := pattern[len(base):]
-		clean := string(appendNormal(nil, base))
+		r.add(at, "%q has a misplaced wildcard: use /prefix/* or an exact path", text)
+	case base != "" && !pattern.IsNormal(base):
+		suffix := text[len(base):]
+		clean := string(pattern.AppendNormal(nil, base))
 		if suffix != "" {
 			clean = strings.TrimSuffix(clean, "/")
 		}
-		r.add(at, "%q is not normalised (RFC 3986 6.2.2): write %q", pattern, clean+suffix)
-	case strings.HasSuffix(base, "/") && base != pattern:
-		r.add(at, "%q is not normalised: write %q", pattern, strings.TrimRight(base, "/")+"/*")
+		r.add(at, "%q is not normalised (RFC 3986 6.2.2): write %q", text, clean+suffix)
+	case strings.HasSuffix(base, "/") && base != text:
+		r.add(at, "%q is not normalised: write %q", text, strings.TrimRight(base, "/")+"/*")
 	}
 }
 

@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"edgecdn/request/pattern"
 )
 
 // foreignSyntaxPattern matches the wildcards of frameworks, shells and regular expressions.
@@ -30,15 +32,15 @@ func foreignSyntaxProblem(pattern string) string {
 		"or, in a rule, * for one segment", pattern, strings.Trim(found, "/"))
 }
 
-// shallowStarProblem returns a message if pattern ends like "/admin*", and named has no pattern for the paths below it.
+// shallowStarProblem returns a message if a pattern ends like "/admin*", and named has no pattern for the paths below it.
 // The guard covers the text after a file name, as in "/login.php*".
-func shallowStarProblem(pattern string, named []string) string {
-	stem, ok := strings.CutSuffix(pattern, "*")
-	if !ok || pattern[0] != '/' || strings.HasSuffix(stem, "/") || strings.HasSuffix(stem, "*") {
+func shallowStarProblem(text string, named []string) string {
+	stem, ok := strings.CutSuffix(text, "*")
+	if !ok || text[0] != '/' || strings.HasSuffix(stem, "/") || strings.HasSuffix(stem, "*") {
 		return ""
 	}
-	compiled := compilePath(pattern)
-	if compiled.endsInFileName() {
+	compiled := pattern.CompilePath(text)
+	if endsInFileName(&compiled) {
 		return ""
 	}
 	all := compileConditions(&Conditions{Path: named}, nil)
@@ -51,11 +53,11 @@ func shallowStarProblem(pattern string, named []string) string {
 	if beforeDot, ok := strings.CutSuffix(stem, "."); ok {
 		return fmt.Sprintf("%q matches a literal dot, and stops at a slash: "+
 			"write %q for all paths that begin with %q, or %q for all that begin with %q",
-			pattern, pattern+"*", stem, allBeginningWith(beforeDot), beforeDot)
+			text, text+"*", stem, allBeginningWith(beforeDot), beforeDot)
 	}
 	return fmt.Sprintf("%q stops at a slash, so it does not match %q: "+
 		"write %q to include all paths below, or %q for only the files at this level",
-		pattern, samples[missed], pattern+"*", pattern+".*")
+		text, samples[missed], text+"*", text+".*")
 }
 
 func allBeginningWith(prefix string) string {

@@ -13,6 +13,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"edgecdn/request/pattern"
 )
 
 // mount describes how a host, route or rule maps request paths to an origin's content.
@@ -52,17 +54,17 @@ func checkOtherPaths(at string, h *Host, common func() *shared, layouts map[stri
 	}
 }
 
-func (e *exposureCheck) checkPattern(at, pattern string) {
-	sample := "/" + strings.TrimPrefix(wildcardRun.ReplaceAllString(pattern, sampleName), "/")
-	if open := e.unrestrictedAlias(sample, strings.Contains(pattern, "*")); open != "" {
+func (e *exposureCheck) checkPattern(at, text string) {
+	sample := "/" + strings.TrimPrefix(wildcardRun.ReplaceAllString(text, sampleName), "/")
+	if open := e.unrestrictedAlias(sample, strings.Contains(text, "*")); open != "" {
 		route := open
-		if folder, _, ok := strings.Cut(open, sampleName); ok && strings.Contains(pattern, "*") {
+		if folder, _, ok := strings.Cut(open, sampleName); ok && strings.Contains(text, "*") {
 			route = folder[:strings.LastIndexByte(folder, '/')] + "/*"
 		}
 		e.refuse.add(at, "%s is restricted, but %s serves the same content publicly: restrict that path too, "+
 			"or confirm it with the route {path: %s, access: {public: true}}", sample, open, route)
 	}
-	if _, err := e.route(sample); errors.Is(err, ErrAmbiguous) && isNormal(sample) && !e.warned[sample] {
+	if _, err := e.route(sample); errors.Is(err, ErrAmbiguous) && pattern.IsNormal(sample) && !e.warned[sample] {
 		e.warned[sample] = true
 		text := "%s gets 400, because its content is restricted under another path: " +
 			"give it a route with its own access, or narrow that restriction"
@@ -73,7 +75,7 @@ func (e *exposureCheck) checkPattern(at, pattern string) {
 		}
 		e.warn.add(at, text, sample)
 	}
-	if strings.HasSuffix(pattern, "/*") {
+	if strings.HasSuffix(text, "/*") {
 		e.warnSkippedPage(at, sample)
 	}
 }

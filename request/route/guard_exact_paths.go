@@ -67,8 +67,7 @@ func (r *Rule) closedFolders() []closedFolder {
 // foldPathsBelow compiles a pattern for itself and the paths below it.
 func foldPathsBelow(pattern string) conditions {
 	folded := foldPatterns([]string{pattern})
-	w := &folded.paths[0]
-	w.parts = append(w.parts, part{kind: anySubpath, wildcardIndex: w.wildcardCount()})
+	folded.paths[0].IncludeSubpaths()
 	return folded
 }
 
@@ -150,7 +149,7 @@ func (c *conditions) matchesBelow(patterns []string, exact, path string) bool {
 		if !strings.HasPrefix(pattern, "/") {
 			continue // it is among the segments
 		}
-		if isBelow(pattern, exact) && compiled[0].match(path, nil) {
+		if isBelow(pattern, exact) && compiled[0].Match(path, nil) {
 			return true
 		}
 		compiled = compiled[1:]

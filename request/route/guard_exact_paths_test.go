@@ -5,6 +5,8 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+
+	"edgecdn/request/pattern"
 )
 
 func TestPathsBelowAnExactRestrictionAreRefused(t *testing.T) {
@@ -97,12 +99,12 @@ func TestOtherRulesForExactPaths(t *testing.T) {
 			open: "/users/a/b /node/a/edit /private2/a", closed: "/users/a/keys/1 /node/1/edit /a/b/private/c",
 		},
 		"the most wildcards": {
-			rule:   Rule{When: whenPath(strings.Repeat("/*", wildcardsMax) + "/a"), Policy: loginPolicy},
-			closed: strings.Repeat("/b", wildcardsMax) + "/a/c",
+			rule:   Rule{When: whenPath(strings.Repeat("/*", pattern.WildcardsMax) + "/a"), Policy: loginPolicy},
+			closed: strings.Repeat("/b", pattern.WildcardsMax) + "/a/c",
 		},
 		"the most wildcards before a script": {
-			rule:   Rule{When: whenPath(strings.Repeat("/*", wildcardsMax) + "/a.php"), Respond: &Respond{Status: 404}},
-			closed: strings.Repeat("/b", wildcardsMax) + "/a.php/c",
+			rule:   Rule{When: whenPath(strings.Repeat("/*", pattern.WildcardsMax) + "/a.php"), Respond: &Respond{Status: 404}},
+			closed: strings.Repeat("/b", pattern.WildcardsMax) + "/a.php/c",
 		},
 		"an exclusion": {
 			rule: Rule{When: except(whenPath("/admin"), "/admin/help"), Policy: loginPolicy},

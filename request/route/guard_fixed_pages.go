@@ -7,6 +7,8 @@ package route
 import (
 	"slices"
 	"strings"
+
+	"edgecdn/request/pattern"
 )
 
 // checkFixedPages checks the pages that an origin may serve whatever the path.
@@ -89,6 +91,6 @@ func (c *conditions) separates(matching, other string) bool {
 
 // namesExactly reports whether c has a pattern without wildcards for path.
 func (c *conditions) namesExactly(path string) bool {
-	isPath := func(w wildcardPattern) bool { return len(w.parts) == 1 && w.parts[0].text == path }
+	isPath := func(w pattern.Pattern) bool { return w.Literal() == path }
 	return slices.ContainsFunc(c.paths, isPath)
 }

@@ -13,6 +13,7 @@ import (
 
 	"edgecdn/internal/buffers"
 	"edgecdn/internal/target"
+	"edgecdn/request/pattern"
 )
 
 // pathSyntax is a set of path features that origins interpret differently. Each subset splits a path
@@ -135,8 +136,8 @@ func foldPaths(patterns []string) foldedPaths {
 	scripts = slices.Compact(scripts)
 	f := foldedPaths{exact: foldPatterns(patterns), wide: foldPatterns(patterns), scripts: foldPatterns(scripts)}
 	for i := range f.wide.paths {
-		if w := &f.wide.paths[i]; w.endsInFileName() {
-			w.parts = append(w.parts, part{kind: anySubpath, wildcardIndex: w.wildcardCount()})
+		if w := &f.wide.paths[i]; endsInFileName(w) {
+			w.IncludeSubpaths()
 		}
 	}
 	return f
@@ -202,43 +203,25 @@ func upToExtension(path string, extensions ...string) string {
 func foldPatterns(patterns []string) (out conditions) {
 	c := compileConditions(&Conditions{Path: patterns}, nil)
 	for _, w := range c.paths {
-		w = w.folded()
-		last := &w.parts[len(w.parts)-1]
-		if len(w.parts) == 1 { // "/**/" needs its slash, or it would match every path
-			last.text = strings.TrimSuffix(last.text, "/")
+		w = w.MapLiterals(foldText)
+		if w.Literal() != "" { // "/**/" needs its slash, or it would match every path
+			w = w.MapLiterals(func(text string) string { return strings.TrimSuffix(text, "/") })
 		}
 		out.paths = append(out.paths, w)
 	}
-	out.filter = new(prefilter)
+	out.filter = new(pattern.Prefilter)
 	for _, w := range c.segments {
-		w = w.folded()
-		ends := ""
-		for _, p := range []part{w.parts[0], w.parts[len(w.parts)-1]} {
-			if ends += p.text; p.kind != literal {
-				ends += "*"
-			}
-		}
-		out.filter.add(ends)
+		w = w.MapLiterals(foldText)
+		out.filter.AddPattern(w)
 		out.segments = append(out.segments, w)
 	}
 	return out
 }
 
-// endsInFileName reports whether the pattern ends like "a.php", "a.php*" or "*.*".
-func (w *wildcardPattern) endsInFileName() bool {
-	n := len(w.parts)
-	if last := w.parts[n-1].kind; n == 1 || (last != anyInSegment && last != number) {
-		return hasExtension(w.parts[n-1].text)
-	}
-	return hasExtension(w.parts[n-2].text) || w.parts[n-2].text == "."
-}
-
-func (w wildcardPattern) folded() wildcardPattern {
-	w.parts = slices.Clone(w.parts)
-	for i := range w.parts {
-		w.parts[i].text, w.parts[i].ignoreCase = foldText(w.parts[i].text), false
-	}
-	return w
+// endsInFileName reports whether a pattern ends like "a.php", "a.php*" or "*.*".
+func endsInFileName(w *pattern.Pattern) bool {
+	text, isBeforeWildcard := w.Ending()
+	return hasExtension(text) || isBeforeWildcard && text == "."
 }
 
 // matchesFolded reports whether a folded path matches, with or without its final slash.

@@ -1,6 +1,9 @@
 package route
 
-import "edgecdn/internal/buffers"
+import (
+	"edgecdn/internal/buffers"
+	"edgecdn/request/pattern"
+)
 
 // guard_interpretation.go chooses the route and rules for a path that is not normalised. If the raw and the
 // normalised path match different routes or rules, the request is refused, unless "%2F" is the only
@@ -34,7 +37,7 @@ func (r *Route) applyNonNormal(sent interpretation, path string, req *Request) (
 		sent.route = h.find(path)
 	}
 	var buffer [1024]byte
-	decoded := interpretation{r, r.matchingRules(buffers.UnsafeString(appendNormal(buffer[:0], path)), req)}
+	decoded := interpretation{r, r.matchingRules(buffers.UnsafeString(pattern.AppendNormal(buffer[:0], path)), req)}
 	if decoded == sent {
 		return r.checkAccessGuard(sent.effectiveRoute(), req)
 	}
@@ -74,7 +77,7 @@ func (w *rewriter) samePrefixes(other *rewriter) bool {
 func appendDecodingSlashes(dst []byte, path string) []byte {
 	for i := 0; i < len(path); i++ {
 		c := path[i]
-		if unescapeAt(path, i) == '/' {
+		if pattern.UnescapeAt(path, i) == '/' {
 			c, i = '/', i+2
 		}
 		dst = append(dst, c)

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+
+	"edgecdn/request/pattern"
 )
 
 // host is a loaded Host.
@@ -106,7 +108,7 @@ func (h *host) compile(e *entry) *Route {
 	r.Access = h.clientsOf(e, from)
 	r.Credentials = h.credentialsOf(e)
 	if r.rewrite != nil || r.fallbackRewrite != nil || h.rules != nil {
-		r.capturePatterns = &conditions{paths: []wildcardPattern{compilePath(e.pattern)}}
+		r.capturePatterns = &conditions{paths: []pattern.Pattern{pattern.CompilePath(e.pattern)}}
 	}
 	if h.rules != nil {
 		r.ruleState = &ruleMergeState{policy: policy, rules: h.rules}

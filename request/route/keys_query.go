@@ -3,6 +3,8 @@ package route
 import (
 	"slices"
 	"strings"
+
+	"edgecdn/request/pattern"
 )
 
 // query is a compiled Query.
@@ -138,7 +140,7 @@ func (n *paramName) matches(raw string) bool {
 
 // decodeAt decodes one byte of a query at raw[i], and returns it with its encoded length.
 func decodeAt(raw string, i int) (c byte, size int) {
-	if b := unescapeAt(raw, i); b >= 0 {
+	if b := pattern.UnescapeAt(raw, i); b >= 0 {
 		return byte(b), 3
 	}
 	if raw[i] == '+' {

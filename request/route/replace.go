@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"edgecdn/request/pattern"
 )
 
 // Replace changes literal text in the bodies of an origin's responses.
@@ -59,8 +61,8 @@ func (c *Replace) validate(at string, r reporter) {
 		r.add(at+".texts", "too many replacements (%d): the limit is %d", len(c.Texts), keyPartsMax)
 	}
 	for _, old := range slices.Sorted(maps.Keys(c.Texts)) {
-		if old == "" || len(old) > patternBytesMax || len(c.Texts[old]) > valueBytesMax {
-			r.add(at+".texts", "%.40q: the search text must have 1 to %d bytes, and its replacement at most %d", old, patternBytesMax, valueBytesMax)
+		if old == "" || len(old) > pattern.BytesMax || len(c.Texts[old]) > valueBytesMax {
+			r.add(at+".texts", "%.40q: the search text must have 1 to %d bytes, and its replacement at most %d", old, pattern.BytesMax, valueBytesMax)
 		}
 	}
 }

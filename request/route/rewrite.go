@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"edgecdn/internal/target"
+	"edgecdn/request/pattern"
 )
 
 // rewriter is a compiled Rewrite; nil changes nothing.
@@ -24,7 +25,7 @@ func compileRewrite(w *Rewrite) *rewriter {
 	to, _ := parseLocationTemplate(w.To)
 	path, _, _ := strings.Cut(w.To, "?")
 	if target.HasDotSegment(path) { // allowed in the configured path itself
-		path = string(appendNormal(nil, path))
+		path = string(pattern.AppendNormal(nil, path))
 	}
 	toPath, _ := parseLocationTemplate(path)
 	return &rewriter{
@@ -93,9 +94,9 @@ func (w *rewriter) apply(raw string, patterns *conditions, visitor *Request) str
 // expand returns Rewrite.To with its placeholders expanded for the target raw.
 func (w *rewriter) expand(raw string, patterns *conditions, visitor *Request) string {
 	path, query, _ := strings.Cut(raw, "?")
-	var found captures
+	var found pattern.Captures
 	if !patterns.hasPath(path, &found) {
-		path = string(appendNormal(nil, path)) // only the normalised path matched
+		path = string(pattern.AppendNormal(nil, path)) // only the normalised path matched
 		patterns.hasPath(path, &found)
 	}
 	to, _ := appendExpanded(make([]byte, 0, 2*len(raw)), w.to, visitor, raw, path, query, &found)
@@ -115,9 +116,9 @@ func (b *pathBuffer) rewrittenPath(w *rewriter, raw string, patterns *conditions
 		}
 		return b.join(w.addPrefix, path)
 	}
-	var found captures
+	var found pattern.Captures
 	if start := b.mark(); !patterns.hasPath(path, &found) {
-		b.bytes = appendNormal(b.bytes, path)
+		b.bytes = pattern.AppendNormal(b.bytes, path)
 		path = b.stringSince(start)
 		patterns.hasPath(path, &found)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"edgecdn/internal/authority"
 	"edgecdn/internal/unit"
+	"edgecdn/request/pattern"
 )
 
 func newTable(t testing.TB, hosts ...Host) *Table {
@@ -313,7 +314,7 @@ func FuzzMatch(f *testing.F) {
 			return
 		}
 		if p, _, _ := strings.Cut(target, "?"); p != "*" {
-			again, err := table.Match(name, string(appendNormal(nil, p)))
+			again, err := table.Match(name, string(pattern.AppendNormal(nil, p)))
 			if err != nil || again != r {
 				t.Errorf("%q: normalised path matches %+v, %v, raw %q", target, again, err, r.Pattern)
 			}

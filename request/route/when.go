@@ -11,6 +11,7 @@ import (
 
 	"edgecdn/internal/buffers"
 	"edgecdn/internal/glob"
+	"edgecdn/request/pattern"
 )
 
 // When selects the requests that a rule or redirect applies to. A request must meet every condition
@@ -66,10 +67,10 @@ func (r *Request) isRead() bool { return r.Method == http.MethodGet || r.Method 
 // conditions is a compiled Conditions.
 type conditions struct {
 	empty      bool
-	checksPath bool              // there is a path condition
-	paths      []wildcardPattern // patterns for the whole path
-	segments   []wildcardPattern // patterns for a single segment
-	filter     *prefilter        // for segments
+	checksPath bool               // there is a path condition
+	paths      []pattern.Pattern  // patterns for the whole path
+	segments   []pattern.Pattern  // patterns for a single segment
+	filter     *pattern.Prefilter // for segments
 	methods    []string
 	scheme     string
 	query      *pairPatterns
@@ -83,13 +84,13 @@ type conditions struct {
 // pairPattern matches a query parameter, header or cookie by its name and, optionally, its value.
 type pairPattern struct {
 	name  string           // may contain "*"
-	value *wildcardPattern // nil matches any value
+	value *pattern.Pattern // nil matches any value
 }
 
 // pairPatterns is a list of patterns, at least one of which must match.
 type pairPatterns struct {
 	list   []pairPattern
-	filter prefilter
+	filter pattern.Prefilter
 }
 
 // when is a compiled When.
@@ -104,13 +105,13 @@ func compileConditions(c *Conditions, sets AddressSets) conditions {
 		checksPath: c.Path != nil, methods: c.Methods, scheme: c.Scheme, query: compilePairs(c.Query, false), cookies: compilePairs(c.Cookies, false),
 		headers: compilePairs(c.Headers, true), clients: sets.of(c.Clients), ports: c.Ports,
 	}
-	for _, pattern := range c.Path {
-		if strings.HasPrefix(pattern, "/") {
-			out.paths = append(out.paths, compilePath(pattern))
+	for _, text := range c.Path {
+		if strings.HasPrefix(text, "/") {
+			out.paths = append(out.paths, pattern.CompilePath(text))
 		} else {
-			out.segments = append(out.segments, compileSegment(pattern))
-			out.filter = cmp.Or(out.filter, new(prefilter))
-			out.filter.add(pattern)
+			out.segments = append(out.segments, pattern.CompileSegment(text))
+			out.filter = cmp.Or(out.filter, new(pattern.Prefilter))
+			out.filter.Add(text)
 		}
 	}
 	for _, country := range c.Countries {
@@ -137,10 +138,10 @@ func compilePairs(texts []string, lowerNames bool) *pairPatterns {
 		if lowerNames {
 			name = strings.ToLower(name)
 		}
-		out.filter.add(name)
+		out.filter.Add(name)
 		m := pairPattern{name: name}
 		if hasValue {
-			w := compileValue(value)
+			w := pattern.CompileValue(value)
 			m.value = &w
 		}
 		out.list = append(out.list, m)
@@ -188,9 +189,9 @@ func (c *conditions) hasMethod(method string) bool {
 
 // hasPath reports whether path matches a path or segment pattern. If found is not nil, it receives that
 // pattern's wildcard captures.
-func (c *conditions) hasPath(path string, found *captures) bool {
+func (c *conditions) hasPath(path string, found *pattern.Captures) bool {
 	for i := range c.paths {
-		if c.paths[i].match(path, found) {
+		if c.paths[i].Match(path, found) {
 			return true
 		}
 	}
@@ -200,13 +201,13 @@ func (c *conditions) hasPath(path string, found *captures) bool {
 	for rest := path[min(1, len(path)):]; rest != ""; {
 		at := len(path) - len(rest)
 		var name string
-		if name, rest = cutByte(rest, '/'); !c.filter.allows(name) {
+		if name, rest = cutByte(rest, '/'); !c.filter.Allows(name) {
 			continue
 		}
 		for i := range c.segments {
-			if c.segments[i].match(name, found) {
+			if c.segments[i].Match(name, found) {
 				if found != nil {
-					found.shift(at)
+					found.Shift(at)
 				}
 				return true
 			}
@@ -227,12 +228,12 @@ func cutByte(s string, separator byte) (before, after string) {
 
 // has reports whether a parameter, header or cookie matches one of the patterns.
 func (m *pairPatterns) has(name, value string) bool {
-	if name == "" || !m.filter.allows(name) {
+	if name == "" || !m.filter.Allows(name) {
 		return false
 	}
 	for _, want := range m.list {
 		if (want.name[0] == name[0] || want.name[0] == '*') && (want.name == name || glob.Match(want.name, name)) &&
-			(want.value == nil || want.value.match(value, nil)) {
+			(want.value == nil || want.value.Match(value, nil)) {
 			return true
 		}
 	}
@@ -241,7 +242,7 @@ func (m *pairPatterns) has(name, value string) bool {
 
 func hasField(wanted *pairPatterns, r *Request) bool {
 	for k := 0; wanted != nil && k < len(r.Fields); k++ {
-		if f := &r.Fields[k]; wanted.filter.allows(f.Name) && wanted.has(f.Name, strings.TrimSpace(f.Value)) {
+		if f := &r.Fields[k]; wanted.filter.Allows(f.Name) && wanted.has(f.Name, strings.TrimSpace(f.Value)) {
 			return true
 		}
 	}
@@ -266,7 +267,7 @@ func hasCookie(wanted *pairPatterns, r *Request) bool {
 			for name != "" && name[len(name)-1] <= ' ' {
 				name = name[:len(name)-1]
 			}
-			if rest = rest[end:]; wanted.filter.allows(name) && wanted.has(name, strings.TrimSpace(value)) {
+			if rest = rest[end:]; wanted.filter.Allows(name) && wanted.has(name, strings.TrimSpace(value)) {
 				return true
 			}
 		}
@@ -366,27 +367,27 @@ func (c *Conditions) validate(at string, r reporter) {
 // wildcardFiller replaces the wildcards of a pattern with text that they match.
 var wildcardFiller = strings.NewReplacer("/**/", "/a/", "**", "a", "*", "a", "#", "1")
 
-func pathProblem(pattern string) string {
-	if pattern == "" {
+func pathProblem(text string) string {
+	if text == "" {
 		return "is empty: use a path, or a name such as *.jpg"
 	}
-	w := compilePath(pattern)
-	plain := wildcardFiller.Replace(strings.TrimSuffix(pattern, "/*"))
+	w := pattern.CompilePath(text)
+	plain := wildcardFiller.Replace(strings.TrimSuffix(text, "/*"))
 	switch {
-	case patternProblem(pattern, w) != "":
-		return patternProblem(pattern, w)
-	case strings.Contains(pattern, "?"):
-		return fmt.Sprintf("%q contains a query: move that part to when.query", pattern)
-	case pattern[0] != '/' && strings.Contains(pattern, "/"):
-		return fmt.Sprintf("%q is neither an absolute path nor a single segment: write %q", pattern, "/"+pattern)
-	case pattern[0] != '/':
+	case pattern.Problem(text, w) != "":
+		return pattern.Problem(text, w)
+	case strings.Contains(text, "?"):
+		return fmt.Sprintf("%q contains a query: move that part to when.query", text)
+	case text[0] != '/' && strings.Contains(text, "/"):
+		return fmt.Sprintf("%q is neither an absolute path nor a single segment: write %q", text, "/"+text)
+	case text[0] != '/':
 		plain = "/" + plain
 	}
-	if strings.Contains(plain, "//") && !isNormal(plain) {
-		return fmt.Sprintf("%q has a repeated slash: write only one", pattern)
+	if strings.Contains(plain, "//") && !pattern.IsNormal(plain) {
+		return fmt.Sprintf("%q has a repeated slash: write only one", text)
 	}
-	if plain != "" && !isNormal(plain) {
-		return fmt.Sprintf("%q is not normalised (RFC 3986 6.2.2): percent-encode only spaces, control and non-ASCII characters, with upper-case hex digits", pattern)
+	if plain != "" && !pattern.IsNormal(plain) {
+		return fmt.Sprintf("%q is not normalised (RFC 3986 6.2.2): percent-encode only spaces, control and non-ASCII characters, with upper-case hex digits", text)
 	}
 	return ""
 }
@@ -396,8 +397,8 @@ func pairProblem(text string) string {
 	switch {
 	case name == "":
 		return fmt.Sprintf("%q has no name: write NAME or NAME=VALUE", text)
-	case patternProblem(text, compileValue(value)) != "":
-		return patternProblem(text, compileValue(value))
+	case pattern.Problem(text, pattern.CompileValue(value)) != "":
+		return pattern.Problem(text, pattern.CompileValue(value))
 	}
 	return ""
 }

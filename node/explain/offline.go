@@ -1,4 +1,4 @@
-package node
+package explain
 
 // offline.go answers questions about a configuration that no node runs. It connects the node's own gate, cache and
 // proxy to an imagined origin, so it has no rules of its own.
@@ -81,13 +81,13 @@ func builtinCountry(client netip.Addr) string {
 	return geo.BuiltinCountry(client)
 }
 
-// Preview implements previewer. It assumes that the request's credentials are right.
+// Preview implements Previewer. It assumes that the request's credentials are right.
 func (o *Offline) Preview(r *message.Request) *gate.Exchange {
 	o.skipped = route.Credentials{}
 	return o.gate.PreviewWith(access.NewTrusting(&o.skipped), r)
 }
 
-// Addresses implements previewer. Only the ports matter.
+// Addresses implements Previewer. Only the ports matter.
 func (o *Offline) Addresses() (plain, secure []string) {
 	onAnyAddress := func(listeners []string) (addresses []string) {
 		for _, listener := range listeners {
@@ -102,7 +102,7 @@ func (o *Offline) Addresses() (plain, secure []string) {
 // Explain describes how the first request of its kind would be handled.
 func (o *Offline) Explain(q view.ExplainQuery) (view.NodeExplanation, error) {
 	result, err := o.try(q, nil)
-	if result.Why == causeUnknown {
+	if result.Why == CauseUnknown {
 		result.Why = "the cache is empty"
 		result.Remedy = ""
 	}
@@ -135,8 +135,8 @@ func (o *Offline) try(q view.ExplainQuery, given []message.Field) (t trial, err 
 		return t, err
 	}
 	defer func() { err = errors.Join(err, memory.Close()) }()
-	ex := explainer{config: o.config, server: o, cache: o.newCache(memory, given), view: o.view}
-	defer ex.cache.Close()
+	ex := Explainer{Config: o.config, Server: o, Cache: o.newCache(memory, given), View: o.view}
+	defer ex.Cache.Close()
 	t.NodeExplanation = ex.explainRequest(parsed)
 	t.Node = o.config.Node
 	t.request = &ex.preview(parsed).Request
@@ -145,12 +145,12 @@ func (o *Offline) try(q view.ExplainQuery, given []message.Field) (t trial, err 
 		return t, nil
 	}
 	served := &ex.preview(parsed).Request
-	if err := serveOnce(ex.cache, served); err != nil {
+	if err := serveOnce(ex.Cache, served); err != nil {
 		return t, err
 	}
 	if next := ex.explainRequest(parsed); next.Hit {
 		t.ttl = time.Duration(next.Copy.Lifetime) * time.Second
-	} else if next.Why != causeUnknown {
+	} else if next.Why != CauseUnknown {
 		t.whyNoTTL = next.Why
 	}
 	return t, nil

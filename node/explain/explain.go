@@ -1,4 +1,5 @@
-package node
+// Package explain tells how a node, or a configuration that no node runs, would handle a request.
+package explain
 
 import (
 	"cmp"
@@ -31,33 +32,26 @@ var actionTexts = map[cache.Action]string{
 	cache.ActionRefuse:   "responds with 504 itself",
 }
 
-// explainer tells how the node would handle a request, and probes origins (probe.go). It is made for one question,
+// Explainer tells how the node would handle a request, and probes origins (probe.go). It is made for one question,
 // and owns no state. Nothing that changes a stored response or the node belongs in it.
-type explainer struct {
-	config *config.Config
-	server previewer
-	cache  *cache.Cache
-	purges *purge.Log // nil for a file
-	view   *view.View
+type Explainer struct {
+	Config *config.Config
+	Server Previewer
+	Cache  *cache.Cache
+	Purges *purge.Log // nil for a file
+	View   *view.View
 
-	serviceWorkers *prefetch.Workers // nil for a file
+	ServiceWorkers *prefetch.Workers // nil for a file
 }
 
-// A previewer decides about made-up requests, as a server with these listeners would.
-type previewer interface {
+// A Previewer decides about made-up requests, as a server with these listeners would.
+type Previewer interface {
 	Preview(*message.Request) *gate.Exchange
 	Addresses() (plain, secure []string)
 }
 
-func (n *node) explainer() explainer {
-	return explainer{
-		config: n.reloader.Current(), server: n.server, cache: n.cache, purges: n.purges, view: n.view,
-		serviceWorkers: n.serviceWorkers,
-	}
-}
-
-// explain describes how this node would handle a request.
-func (ex explainer) explain(q view.ExplainQuery) view.NodeExplanation {
+// Explain describes how this node would handle a request.
+func (ex Explainer) Explain(q view.ExplainQuery) view.NodeExplanation {
 	parsed, err := q.Parse()
 	if err != nil {
 		return view.NodeExplanation{Action: "unknown", Why: err.Error()}
@@ -76,15 +70,15 @@ func (ex explainer) explain(q view.ExplainQuery) view.NodeExplanation {
 }
 
 // preview takes a request through the steps before the cache.
-func (ex explainer) preview(parsed view.ParsedQuery) *gate.Exchange {
+func (ex Explainer) preview(parsed view.ParsedQuery) *gate.Exchange {
 	scheme, local := ex.listenerFor(parsed.Scheme, parsed.Authority)
-	return ex.server.Preview(&message.Request{
+	return ex.Server.Preview(&message.Request{
 		Method: parsed.Method, Scheme: scheme, Authority: parsed.Authority, Target: parsed.Target,
 		Fields: slices.Clone(parsed.Fields), Client: netip.AddrPortFrom(parsed.Client, 0), Local: local, Proto: message.HTTP1,
 	})
 }
 
-func (ex explainer) explainRequest(parsed view.ParsedQuery) (e view.NodeExplanation) {
+func (ex Explainer) explainRequest(parsed view.ParsedQuery) (e view.NodeExplanation) {
 	x := ex.preview(parsed)
 	r := &x.Request
 	_, hasAccept := message.Get(parsed.Fields, "accept")
@@ -96,24 +90,24 @@ func (ex explainer) explainRequest(parsed view.ParsedQuery) (e view.NodeExplanat
 	e.URL = r.Scheme + "://" + r.Host + r.Target
 	if r.Route != nil {
 		e.Route = r.Route.Host + " " + r.Route.Pattern
-		e.Rules = matchedRules(ex.config, r.Route)
+		e.Rules = matchedRules(ex.Config, r.Route)
 	}
 	if x.Status != 0 {
 		e.Action, e.Why = fmt.Sprintf("responds with %d itself", x.Status), replyReason(x)
 		e.Status = x.Status
 		e.Location = replyLocation(x)
 		if x.Status/100 == 3 && r.Route != nil {
-			e.Rules = answeringRedirect(ex.config, r)
+			e.Rules = answeringRedirect(ex.Config, r)
 		}
 		if x.RefusalReason != "" && r.Route != nil && r.Route.Credentials.HasFolderTokens() { // show what viewers with a valid token get
-			e.Copy = (*view.StoredCopy)(ex.cache.Explain(r).Copy)
+			e.Copy = (*view.StoredCopy)(ex.Cache.Explain(r).Copy)
 		}
 		return e
 	}
-	explained := ex.cache.Explain(r)
+	explained := ex.Cache.Explain(r)
 	e.Hit = explained.Action <= cache.ActionStale
 	e.Action = actionTexts[explained.Action]
-	e.Why = view.ReasonWithPosition(explained.Why.String(), bypassLine(ex.config, r.Route))
+	e.Why = view.ReasonWithPosition(explained.Why.String(), bypassLine(ex.Config, r.Route))
 	e.Why = view.WithCredential(e.Why, explained.Credential)
 	if explained.Peer != "" {
 		e.Action = strings.Replace(e.Action, "the origin", "node "+explained.Peer, 1)
@@ -144,11 +138,11 @@ func (ex explainer) explainRequest(parsed view.ParsedQuery) (e view.NodeExplanat
 
 // explainMembersMiss adds a note and a remedy to a hit, if the cookie or header of a recent request would still make it
 // a miss. The operator may not know which one to ask about.
-func (ex explainer) explainMembersMiss(e *view.NodeExplanation, r *message.Request) {
+func (ex Explainer) explainMembersMiss(e *view.NodeExplanation, r *message.Request) {
 	if !e.Hit {
 		return
 	}
-	last := ex.view.LastFetch(r.Host, r.Target)
+	last := ex.View.LastFetch(r.Host, r.Target)
 	member := r.Clone()
 	if name, isCookie := strings.CutPrefix(last.Credential, trace.CookiePrefix); isCookie {
 		member.Fields = append(member.Fields, message.Field{"cookie", name + "=1"})
@@ -157,7 +151,7 @@ func (ex explainer) explainMembersMiss(e *view.NodeExplanation, r *message.Reque
 	} else {
 		return
 	}
-	if explained := ex.cache.Explain(member); explained.Why.Has(reason.SparesGuests) {
+	if explained := ex.Cache.Explain(member); explained.Why.Has(reason.SparesGuests) {
 		e.Note = "recent requests with the " + view.Printable(last.Credential) + " did not get this copy: " +
 			explained.Why.Text()
 		e.Remedy = explained.Why.Remedy()
@@ -166,11 +160,11 @@ func (ex explainer) explainMembersMiss(e *view.NodeExplanation, r *message.Reque
 
 // explainRedirectLoop replaces e's reason and note if r's URL redirects to itself. It judges a hit by the stored
 // copy, and any other GET or HEAD by the last response. A purge since then may have been part of the cure.
-func (ex explainer) explainRedirectLoop(e *view.NodeExplanation, r *message.Request, explained *cache.Explanation) {
+func (ex Explainer) explainRedirectLoop(e *view.NodeExplanation, r *message.Request, explained *cache.Explanation) {
 	loops, purgedSince := explained.RedirectsToItself, false
 	if !e.Hit && (r.Method == http.MethodGet || r.Method == http.MethodHead) {
 		var seen time.Time
-		loops, seen = ex.view.LastRedirectedToItself(r.Scheme, r.Host, r.Target)
+		loops, seen = ex.View.LastRedirectedToItself(r.Scheme, r.Host, r.Target)
 		purgedSince = len(e.Purges) > 0 && e.Purges[0].Time.After(seen)
 	}
 	switch {
@@ -261,8 +255,8 @@ func policiesOf(cfg *config.Config, r *route.Route) []policyWithPath {
 
 // listenerFor guesses which listener would receive a request: the one with the request's port, or else
 // the first for its scheme. If scheme is empty, it prefers https.
-func (ex explainer) listenerFor(scheme, authority string) (found string, local netip.AddrPort) {
-	plain, secure := ex.server.Addresses()
+func (ex Explainer) listenerFor(scheme, authority string) (found string, local netip.AddrPort) {
+	plain, secure := ex.Server.Addresses()
 	addresses := map[string][]string{"http": plain, "https": secure}
 	for _, candidate := range []string{"https", "http"} {
 		for _, text := range addresses[candidate] {
@@ -300,15 +294,15 @@ func replyReason(x *gate.Exchange) string {
 	return cmp.Or(x.RefusalReason, "response from a rule")
 }
 
-func (ex explainer) matchingPurges(r *message.Request, stored *cache.Copy) (all []view.Purge) {
-	if ex.purges == nil {
+func (ex Explainer) matchingPurges(r *message.Request, stored *cache.Copy) (all []view.Purge) {
+	if ex.Purges == nil {
 		return nil
 	}
 	var groups []string
 	if stored != nil {
 		groups = stored.Groups
 	}
-	for _, e := range ex.purges.Search(ex.cache.Purges().Matcher(r, groups), view.PurgesShownMax) {
+	for _, e := range ex.Purges.Search(ex.Cache.Purges().Matcher(r, groups), view.PurgesShownMax) {
 		p := e.Purges[0]
 		all = append(all, view.Purge{ID: e.ID.String(), Time: e.Time, Actor: e.Actor, What: strings.TrimSpace(p.Kind.String() + " " + p.String()), Soft: p.Soft})
 	}

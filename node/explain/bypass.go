@@ -1,4 +1,4 @@
-package node
+package explain
 
 // bypass.go finds the line of the configuration that makes a request bypass the cache.
 
@@ -13,9 +13,9 @@ import (
 // bypassLinesMax limits the cached results. At the limit the cache is cleared.
 const bypassLinesMax = 1024
 
-// bypassPositionCache caches the results of bypassLine for one configuration. The zero value is ready
+// BypassLines caches the results of bypassLine for one configuration. The zero value is ready
 // to use.
-type bypassPositionCache struct {
+type BypassLines struct {
 	mu              sync.Mutex
 	cfg             *config.Config
 	positionByRoute map[routeIdentity]string
@@ -28,7 +28,8 @@ type routeIdentity struct {
 	temporary     bool
 }
 
-func (b *bypassPositionCache) lookup(cfg *config.Config, r *route.Route) string {
+// Lookup returns the file and line of the cache.bypass that applies to r, or "".
+func (b *BypassLines) Lookup(cfg *config.Config, r *route.Route) string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.cfg != cfg || len(b.positionByRoute) >= bypassLinesMax {
@@ -43,7 +44,6 @@ func (b *bypassPositionCache) lookup(cfg *config.Config, r *route.Route) string 
 	return line
 }
 
-// bypassLine returns the file and line of the cache.bypass that applies to r, or "".
 func bypassLine(cfg *config.Config, r *route.Route) (line string) {
 	if r.BypassIsTemporary {
 		return view.ByMeasure

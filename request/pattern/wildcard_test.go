@@ -1,4 +1,4 @@
-package route
+package pattern
 
 import (
 	"math/rand/v2"
@@ -26,12 +26,12 @@ func TestPathPatterns(t *testing.T) {
 		{"/**x*y", "/x/xay", "|x/|a|"},
 	}
 	for _, test := range tests {
-		w := compilePath(test.pattern)
-		var found captures
+		w := CompilePath(test.pattern)
+		var found Captures
 		got := "no"
-		if w.match(test.path, &found) {
+		if w.Match(test.path, &found) {
 			got = strings.Join(found.all(test.path), "|")
-			if w.wildcardCount() > 0 {
+			if w.WildcardCount() > 0 {
 				got = "|" + got + "|"
 			}
 		}
@@ -41,27 +41,27 @@ func TestPathPatterns(t *testing.T) {
 	}
 }
 
-func (c *captures) all(s string) (texts []string) {
+func (c *Captures) all(s string) (texts []string) {
 	for i := range c.n {
-		texts = append(texts, c.text(s, i))
+		texts = append(texts, c.Text(s, i))
 	}
 	return texts
 }
 
 func TestSegmentAndValuePatterns(t *testing.T) {
 	for _, test := range []struct {
-		compile     func(string) wildcardPattern
+		compile     func(string) Pattern
 		pattern, on string
 		want        bool
 	}{
-		{compileSegment, "*.jpg", "A.JPG", true}, {compileSegment, ".*", ".git", true}, {compileSegment, ".*", "git", false},
-		{compileSegment, "wp-*.php", "wp-login.php", true}, {compileSegment, "wp-*.PHP", "wp-login.phps", false},
-		{compileValue, "*bytespider*", "Mozilla/5.0 (compatible; Bytespider)", true}, {compileValue, "*a/b*", "x, a/b;q=1", true},
-		{compileValue, "beta", "Beta", true}, {compileValue, "v#", "v12", true}, {compileValue, "v#", "v", false}, {compileValue, "*", "", true},
-		{compilePath, "/up/**.php", "/up/a.PhP", true}, {compilePath, "/up/**.php", "/UP/a.php", false},
-		{compileValue, "", "", true}, {compileValue, "", "a", false},
+		{CompileSegment, "*.jpg", "A.JPG", true}, {CompileSegment, ".*", ".git", true}, {CompileSegment, ".*", "git", false},
+		{CompileSegment, "wp-*.php", "wp-login.php", true}, {CompileSegment, "wp-*.PHP", "wp-login.phps", false},
+		{CompileValue, "*bytespider*", "Mozilla/5.0 (compatible; Bytespider)", true}, {CompileValue, "*a/b*", "x, a/b;q=1", true},
+		{CompileValue, "beta", "Beta", true}, {CompileValue, "v#", "v12", true}, {CompileValue, "v#", "v", false}, {CompileValue, "*", "", true},
+		{CompilePath, "/up/**.php", "/up/a.PhP", true}, {CompilePath, "/up/**.php", "/UP/a.php", false},
+		{CompileValue, "", "", true}, {CompileValue, "", "a", false},
 	} {
-		if w := test.compile(test.pattern); w.match(test.on, nil) != test.want {
+		if w := test.compile(test.pattern); w.Match(test.on, nil) != test.want {
 			t.Errorf("%s on %s: %v", test.pattern, test.on, !test.want)
 		}
 	}
@@ -105,12 +105,12 @@ func bruteForceMatch(parts []part, s string, at int) bool {
 
 func checkPattern(t *testing.T, pattern, path string) {
 	t.Helper()
-	w := compilePath(pattern)
-	if patternProblem(pattern, w) != "" || len(w.parts) == 0 {
+	w := CompilePath(pattern)
+	if Problem(pattern, w) != "" || len(w.parts) == 0 {
 		return
 	}
-	var found captures
-	got := w.match(path, &found)
+	var found Captures
+	got := w.Match(path, &found)
 	if want := bruteForceMatch(w.parts, path, 0); got != want {
 		t.Fatalf("%q on %q: %v, want %v", pattern, path, got, want)
 	}
@@ -129,17 +129,17 @@ func checkPattern(t *testing.T, pattern, path string) {
 // checkSegmentAndValue compares segment and value patterns with bruteForceMatch. It also checks that
 // the prefilter accepts every match.
 func checkSegmentAndValue(t *testing.T, pattern, text string) {
-	for _, w := range []wildcardPattern{compileSegment(pattern), compileValue(pattern)} {
-		if patternProblem(pattern, w) != "" {
+	for _, w := range []Pattern{CompileSegment(pattern), CompileValue(pattern)} {
+		if Problem(pattern, w) != "" {
 			continue
 		}
-		got := w.match(text, nil)
+		got := w.Match(text, nil)
 		if got != bruteForceMatch(w.parts, text, 0) {
 			t.Fatalf("%q on %q: %v", pattern, text, got)
 		}
 		if got && pattern != "" {
-			var filter prefilter
-			if filter.add(strings.ToLower(pattern)); !filter.allows(text) {
+			var filter Prefilter
+			if filter.Add(strings.ToLower(pattern)); !filter.Allows(text) {
 				t.Fatalf("the prefilter of %q rejects %q", pattern, text)
 			}
 		}
@@ -162,7 +162,7 @@ func TestPatternsAgreeWithBruteForce(t *testing.T) {
 		pattern, path := "/"+pick(pieces, 7), "/"+pick(letters, 12)
 		checkPattern(t, pattern, path)
 		checkSegmentAndValue(t, pick(pieces, 3), strings.ToUpper(pick(letters, 3)))
-		if w := compilePath(pattern); w.match(path, nil) {
+		if w := CompilePath(pattern); w.Match(path, nil) {
 			matching++
 		}
 	}
@@ -191,10 +191,10 @@ func BenchmarkWildcards(b *testing.B) {
 		{"worst-8KiB", "/**a*a*a*bc", "/" + strings.Repeat("a", 8192) + "/bc"},
 	} {
 		b.Run(test.name, func(b *testing.B) {
-			w := compilePath(test.pattern)
+			w := CompilePath(test.pattern)
 			b.ReportAllocs()
 			for b.Loop() {
-				w.match(test.path, nil)
+				w.Match(test.path, nil)
 			}
 		})
 	}

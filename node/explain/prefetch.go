@@ -1,4 +1,4 @@
-package node
+package explain
 
 import (
 	"cmp"
@@ -10,13 +10,13 @@ import (
 
 // explainPrefetch says whether Chromium would get speculation rules with the response to r, and if not, why.
 // It returns "" for a host that prefetches nowhere.
-func (ex explainer) explainPrefetch(r *message.Request, explained *cache.Explanation) string {
+func (ex Explainer) explainPrefetch(r *message.Request, explained *cache.Explanation) string {
 	if r.Route.HostPrefetch == "" {
 		return ""
 	}
 	var until time.Time
-	if ex.serviceWorkers != nil {
-		until = ex.serviceWorkers.Until(r.Route.Host)
+	if ex.ServiceWorkers != nil {
+		until = ex.ServiceWorkers.Until(r.Route.Host)
 	}
 	var obstacle string
 	switch {

@@ -1,6 +1,6 @@
-package node
+package explain
 
-// explain_evidence.go explains a miss by the requests that the node has recorded, or says that it has none.
+// evidence.go explains a miss by the requests that the node has recorded, or says that it has none.
 
 import (
 	"fmt"
@@ -11,8 +11,10 @@ import (
 	"edgecdn/request/message"
 )
 
+// CauseUnknown is the reason for a miss of which the node has no record.
+const CauseUnknown = "not stored; the cause is not known, because no recent GET is recorded"
+
 const (
-	causeUnknown  = "not stored; the cause is not known, because no recent GET is recorded"
 	findOutRemedy = "Request the URL with GET, as edge get does, and explain it again. A HEAD may store nothing."
 	lostRemedy    = "None needed if it has expired or was purged. If it was evicted, enlarge the cache."
 
@@ -22,7 +24,7 @@ const (
 
 // explainRemedy sets e's token and remedy. The cache keeps the reason for not storing a response only briefly, and
 // without the status, so the recent requests explain a plain miss and an error.
-func (ex explainer) explainRemedy(e *view.NodeExplanation, r *message.Request, why reason.Reason) {
+func (ex Explainer) explainRemedy(e *view.NodeExplanation, r *message.Request, why reason.Reason) {
 	e.Reason = why.String()
 	if e.Hit {
 		return
@@ -32,7 +34,7 @@ func (ex explainer) explainRemedy(e *view.NodeExplanation, r *message.Request, w
 	if !isPlainMiss && !why.Has(reason.LacksTTL) {
 		return
 	}
-	last := ex.view.LastFetch(r.Host, r.Target)
+	last := ex.View.LastFetch(r.Host, r.Target)
 	if last.Scheme != r.Scheme && last.Text == "" { // that response was meant for another key
 		last = view.Fetch{}
 	}
@@ -46,7 +48,7 @@ func (ex explainer) explainRemedy(e *view.NodeExplanation, r *message.Request, w
 	ago := fmt.Sprintf("%v ago", age.Round(time.Second))
 	switch {
 	case last.At.IsZero():
-		e.Why = causeUnknown
+		e.Why = CauseUnknown
 		e.Remedy = findOutRemedy
 	case last.Abandoned:
 		e.Why = "not stored; the client of the last GET gave up before the response, " + ago

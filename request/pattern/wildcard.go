@@ -1,16 +1,19 @@
-package route
+// Package pattern matches paths and values against wildcard patterns, and normalises paths for matching.
+package pattern
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
 // wildcard.go matches text against wildcard patterns. For a given pattern the time is linear in the
 // length of the text, so that clients cannot trigger expensive backtracking.
 
+// The limits of a pattern.
 const (
-	wildcardsMax    = 8
-	patternBytesMax = 256
+	WildcardsMax = 8
+	BytesMax     = 256
 )
 
 type partKind uint8
@@ -32,36 +35,42 @@ type part struct {
 	wildcardIndex int    // index among the pattern's wildcards
 }
 
-// wildcardPattern is a compiled pattern.
-type wildcardPattern struct {
+// Pattern is a compiled pattern.
+type Pattern struct {
 	parts []part
 }
 
-// captures holds the offsets of the text that each wildcard matched, in pattern order. It has no
+// Captures holds the offsets of the text that each wildcard matched, in pattern order. It has no
 // strings, so that buffers can stay on the stack.
-type captures struct {
-	begin, end [wildcardsMax]int
+type Captures struct {
+	begin, end [WildcardsMax]int
 	n          int
 }
 
-// text returns the part of s that wildcard i matched, or "" if there is no such wildcard.
-func (c *captures) text(s string, i int) string {
+// Text returns the part of s that wildcard i matched, or "" if there is no such wildcard.
+func (c *Captures) Text(s string, i int) string {
 	if i < 0 || i >= c.n {
 		return ""
 	}
 	return s[c.begin[i]:c.end[i]]
 }
 
-// shift adds by to all offsets, to make them relative to an enclosing string.
-func (c *captures) shift(by int) {
+// Last returns the part of s that the last wildcard matched.
+func (c *Captures) Last(s string) string { return c.Text(s, c.n-1) }
+
+// SetOnly records a single capture.
+func (c *Captures) SetOnly(begin, end int) { c.begin[0], c.end[0], c.n = begin, end, 1 }
+
+// Shift adds by to all offsets, to make them relative to an enclosing string.
+func (c *Captures) Shift(by int) {
 	for i := range c.n {
 		c.begin[i] += by
 		c.end[i] += by
 	}
 }
 
-// compilePath compiles a pattern for a whole path, which begins with a slash.
-func compilePath(pattern string) wildcardPattern {
+// CompilePath compiles a pattern for a whole path, which begins with a slash.
+func CompilePath(pattern string) Pattern {
 	pattern, subtree := strings.CutSuffix(pattern, "/*")
 	w := compileParts(pattern, anyInSegment)
 	for i := range w.parts { // "/uploads/**.php" must also match x.PHP
@@ -70,20 +79,25 @@ func compilePath(pattern string) wildcardPattern {
 		}
 	}
 	if subtree {
-		w.parts = append(w.parts, part{kind: anySubpath, wildcardIndex: w.wildcardCount()})
+		w.IncludeSubpaths()
 	}
 	return w
 }
 
-// compileSegment compiles a case-insensitive pattern for one path segment.
-func compileSegment(pattern string) wildcardPattern {
+// IncludeSubpaths makes a pattern for a path match the paths below that path too.
+func (w *Pattern) IncludeSubpaths() {
+	w.parts = append(w.parts, part{kind: anySubpath, wildcardIndex: w.WildcardCount()})
+}
+
+// CompileSegment compiles a case-insensitive pattern for one path segment.
+func CompileSegment(pattern string) Pattern {
 	return compileFolded(strings.ReplaceAll(pattern, "**", "*"), anyInSegment)
 }
 
-// compileValue compiles a case-insensitive pattern for a value, in which "*" matches any text.
-func compileValue(pattern string) wildcardPattern { return compileFolded(pattern, anyText) }
+// CompileValue compiles a case-insensitive pattern for a value, in which "*" matches any text.
+func CompileValue(pattern string) Pattern { return compileFolded(pattern, anyText) }
 
-func compileFolded(pattern string, star partKind) wildcardPattern {
+func compileFolded(pattern string, star partKind) Pattern {
 	w := compileParts(strings.ToLower(pattern), star)
 	for i := range w.parts {
 		w.parts[i].ignoreCase = true
@@ -91,9 +105,9 @@ func compileFolded(pattern string, star partKind) wildcardPattern {
 	return w
 }
 
-func compileParts(pattern string, star partKind) (w wildcardPattern) {
+func compileParts(pattern string, star partKind) (w Pattern) {
 	add := func(kind partKind, size int) {
-		w.parts = append(w.parts, part{kind: kind, wildcardIndex: w.wildcardCount()})
+		w.parts = append(w.parts, part{kind: kind, wildcardIndex: w.WildcardCount()})
 		pattern = pattern[size:]
 	}
 	for pattern != "" {
@@ -118,7 +132,8 @@ func compileParts(pattern string, star partKind) (w wildcardPattern) {
 	return w
 }
 
-func (w *wildcardPattern) wildcardCount() (n int) {
+// WildcardCount returns the number of wildcards.
+func (w *Pattern) WildcardCount() (n int) {
 	for _, p := range w.parts {
 		if p.kind != literal {
 			n++
@@ -127,30 +142,56 @@ func (w *wildcardPattern) wildcardCount() (n int) {
 	return n
 }
 
-func (w *wildcardPattern) endsInSlash() bool {
+// Literal returns the text of a pattern without wildcards, and otherwise "".
+func (w *Pattern) Literal() string {
+	if len(w.parts) != 1 {
+		return ""
+	}
+	return w.parts[0].text
+}
+
+// Ending returns the literal text at the end of the pattern, or before its final "*" or "#".
+func (w *Pattern) Ending() (text string, isBeforeWildcard bool) {
+	n := len(w.parts)
+	if last := w.parts[n-1].kind; n > 1 && (last == anyInSegment || last == number) {
+		return w.parts[n-2].text, true
+	}
+	return w.parts[n-1].text, false
+}
+
+// MapLiterals returns a case-sensitive copy of the pattern, in which change has replaced each literal text.
+func (w Pattern) MapLiterals(change func(string) string) Pattern {
+	w.parts = slices.Clone(w.parts)
+	for i := range w.parts {
+		w.parts[i].text, w.parts[i].ignoreCase = change(w.parts[i].text), false
+	}
+	return w
+}
+
+func (w *Pattern) endsInSlash() bool {
 	n := len(w.parts)
 	return n > 0 && strings.HasSuffix(w.parts[n-1].text, "/")
 }
 
-// patternProblem returns the limit that pattern exceeds, as a message, or "".
-func patternProblem(pattern string, w wildcardPattern) string {
+// Problem returns the limit that pattern exceeds, as a message, or "".
+func Problem(pattern string, w Pattern) string {
 	switch {
-	case len(pattern) > patternBytesMax:
-		return fmt.Sprintf("is longer than %d bytes", patternBytesMax)
-	case w.wildcardCount() > wildcardsMax:
-		return fmt.Sprintf("has more than %d wildcards", wildcardsMax)
+	case len(pattern) > BytesMax:
+		return fmt.Sprintf("is longer than %d bytes", BytesMax)
+	case w.WildcardCount() > WildcardsMax:
+		return fmt.Sprintf("has more than %d wildcards", WildcardsMax)
 	}
 	return ""
 }
 
-// match reports whether s matches the pattern. If found is not nil, it receives the captures. "*" and
+// Match reports whether s matches the pattern. If found is not nil, it receives the captures. "*" and
 // "**" match as little as possible.
 //
 // After a mismatch, only the most recent "*" is extended: the text after an earlier one has matched at
 // its first possible position, and a later position would leave less input. When that "*" reaches the
 // end of its segment, only the most recent "**" is extended. In search, retryFrom records for each "*"
 // the first position at which a retry can succeed, so that no part of s is searched twice.
-func (w *wildcardPattern) match(s string, found *captures) bool {
+func (w *Pattern) Match(s string, found *Captures) bool {
 	if len(w.parts) == 0 {
 		return s == ""
 	}
@@ -173,10 +214,10 @@ func (w *wildcardPattern) match(s string, found *captures) bool {
 }
 
 // wildcardOffsets has an offset for each wildcard, and for the final "/*" that the guard may add to a pattern.
-type wildcardOffsets [wildcardsMax + 1]int
+type wildcardOffsets [WildcardsMax + 1]int
 
-// search is the backtracking part of match. It runs after the quick checks have passed.
-func (w *wildcardPattern) search(s string, found *captures) bool {
+// search is the backtracking part of Match. It runs after the quick checks have passed.
+func (w *Pattern) search(s string, found *Captures) bool {
 	var begin, retryFrom wildcardOffsets
 	at, next := 0, 0                  // positions in s and in parts
 	star, starAt := -1, 0             // the last "*" after doubleStar, and the end of its match
@@ -233,7 +274,7 @@ func (w *wildcardPattern) search(s string, found *captures) bool {
 
 // markFailed records that each "*" after part from, up to part to, cannot match again from a position
 // in its current segment.
-func (w *wildcardPattern) markFailed(s string, from, to int, begin, retryFrom *wildcardOffsets) {
+func (w *Pattern) markFailed(s string, from, to int, begin, retryFrom *wildcardOffsets) {
 	for i := from + 1; i <= to; i++ {
 		if p := &w.parts[i]; p.kind == anyInSegment {
 			retryFrom[p.wildcardIndex] = begin[p.wildcardIndex] + len(firstSegment(s[begin[p.wildcardIndex]:])) + 1
@@ -250,7 +291,7 @@ func (p *part) nextEnd(s string, at int) int {
 }
 
 // capture stores the wildcards' offsets in found, after all parts have matched.
-func (w *wildcardPattern) capture(s string, begin *wildcardOffsets, found *captures) {
+func (w *Pattern) capture(s string, begin *wildcardOffsets, found *Captures) {
 	if found == nil {
 		return
 	}

@@ -1,4 +1,4 @@
-package route
+package pattern
 
 import (
 	"strings"
@@ -31,10 +31,10 @@ func TestNormalise(t *testing.T) {
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			if got := string(appendNormal([]byte("x"), test.in)); got != "x"+test.want {
-				t.Errorf("appendNormal(%q) = %q, want %q", test.in, got[1:], test.want)
+			if got := string(AppendNormal([]byte("x"), test.in)); got != "x"+test.want {
+				t.Errorf("AppendNormal(%q) = %q, want %q", test.in, got[1:], test.want)
 			}
-			if got := isNormal(test.in); got != (test.in == test.want) {
+			if got := IsNormal(test.in); got != (test.in == test.want) {
 				t.Errorf("normal(%q) = %v", test.in, got)
 			}
 		})
@@ -47,15 +47,15 @@ func FuzzNormalise(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, path string) {
 		path = "/" + path
-		once := string(appendNormal(nil, path))
-		if twice := string(appendNormal(nil, once)); twice != once {
+		once := string(AppendNormal(nil, path))
+		if twice := string(AppendNormal(nil, once)); twice != once {
 			t.Errorf("%q: %q becomes %q the second time", path, once, twice)
 		}
-		if !isNormal(once) {
+		if !IsNormal(once) {
 			t.Errorf("%q: normal(%q) is false", path, once)
 		}
-		if isNormal(path) != (once == path) {
-			t.Errorf("normal(%q) = %v, but its form is %q", path, isNormal(path), once)
+		if IsNormal(path) != (once == path) {
+			t.Errorf("normal(%q) = %v, but its form is %q", path, IsNormal(path), once)
 		}
 		for segment := range strings.SplitSeq(once[1:], "/") {
 			if dotCount(segment) > 0 {

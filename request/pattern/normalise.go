@@ -1,4 +1,4 @@
-package route
+package pattern
 
 import (
 	"edgecdn/internal/target"
@@ -18,12 +18,12 @@ import (
 //
 // Escapes are decoded only once, so %252F is unchanged. These steps apply the most permissive
 // interpretation: if origins could disagree on a path's route, its raw and normalised forms match
-// different routes and Match refuses it. guard_interpretation.go makes an exception for "%2F".
+// different routes and package route refuses the path, with an exception for "%2F".
 
 const upperHex = "0123456789ABCDEF"
 
-// unescapeAt returns the byte that the percent escape at s[i] encodes, or -1 if there is no escape.
-func unescapeAt(s string, i int) int {
+// UnescapeAt returns the byte that the percent escape at s[i] encodes, or -1 if there is no escape.
+func UnescapeAt(s string, i int) int {
 	if c, ok := target.Unescape(s, i); ok {
 		return int(c)
 	}
@@ -39,8 +39,8 @@ var plainBytes = func() (table [256]bool) {
 	return table
 }()
 
-// isNormal reports whether path is already normalised, as most paths are.
-func isNormal(path string) bool {
+// IsNormal reports whether path is already normalised, as most paths are.
+func IsNormal(path string) bool {
 	if path == "" || path[0] != '/' {
 		return false
 	}
@@ -54,7 +54,7 @@ func isNormal(path string) bool {
 				return false
 			}
 		case c == '%':
-			b := unescapeAt(path, i)
+			b := UnescapeAt(path, i)
 			if b < 0 || target.Unreserved(byte(b)) || b == '/' || b == '\\' ||
 				path[i+1] >= 'a' || path[i+2] >= 'a' {
 				return false
@@ -89,14 +89,14 @@ func dotCount[S string | []byte](s S) int {
 	return n
 }
 
-// appendNormal appends the normalised form of path, which must begin with "/", to dst. The result is at
+// AppendNormal appends the normalised form of path, which must begin with "/", to dst. The result is at
 // most three times as long as path.
-func appendNormal(dst []byte, path string) []byte {
+func AppendNormal(dst []byte, path string) []byte {
 	base := len(dst)
 	start := base // index of the current segment's "/"
 	for i := 0; i < len(path); i++ {
 		c := path[i]
-		if b := unescapeAt(path, i); b >= 0 {
+		if b := UnescapeAt(path, i); b >= 0 {
 			i += 2
 			if !target.Unreserved(byte(b)) && b != '/' && b != '\\' {
 				dst = append(dst, '%', upperHex[b>>4], upperHex[b&15])

@@ -1,4 +1,4 @@
-package node
+package explain
 
 import (
 	"cmp"
@@ -14,11 +14,11 @@ import (
 // probeBytesMax is how much of a body a probe reads.
 const probeBytesMax = 1 << 20
 
-// probe routes a request and sends it to its origin, bypassing the store and the other nodes.
-func (ex explainer) probe(ctx context.Context, q view.ParsedQuery) admin.Probe {
+// Probe routes a request and sends it to its origin, bypassing the store and the other nodes.
+func (ex Explainer) Probe(ctx context.Context, q view.ParsedQuery) admin.Probe {
 	scheme, local := ex.listenerFor(q.Scheme, q.Authority)
 	client := cmp.Or(q.Client, netip.AddrFrom4([4]byte{127, 0, 0, 1}))
-	x := ex.server.Preview(&message.Request{
+	x := ex.Server.Preview(&message.Request{
 		Method: q.Method, Scheme: scheme, Authority: q.Authority, Target: q.Target, Fields: q.Fields,
 		Client: netip.AddrPortFrom(client, 0), Local: local, Proto: message.HTTP1, IgnoresMeasures: true,
 	})
@@ -26,7 +26,7 @@ func (ex explainer) probe(ctx context.Context, q view.ParsedQuery) admin.Probe {
 		return admin.Probe{Status: x.Status, Detail: replyReason(x)}
 	}
 	result := admin.Probe{Detail: "origin " + x.Request.Route.Origin}
-	resp, err := ex.cache.FetchUncached(ctx, &x.Request)
+	resp, err := ex.Cache.FetchUncached(ctx, &x.Request)
 	if err == nil {
 		defer resp.Body.Close()
 		result.Status = resp.StatusCode

@@ -1,4 +1,4 @@
-package node
+package explain
 
 // expect.go compares what a configuration does with what its author expects.
 
