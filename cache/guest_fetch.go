@@ -200,3 +200,9 @@ func (f *fill) countRefusal(status int) {
 
 // mayCauseBan reports whether an origin may hold a response with this status against the client.
 func mayCauseBan(status int) bool { return isRefusal(status) || status == http.StatusTooManyRequests }
+
+// isMissing reports whether a status says that a file, or a range of it, does not exist.
+func isMissing(status int) bool {
+	return status == http.StatusNotFound || status == http.StatusGone ||
+		status == http.StatusRequestedRangeNotSatisfiable
+}

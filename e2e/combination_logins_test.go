@@ -12,7 +12,7 @@ import (
 var loginFixedConfigSites = []fixedConfigSite{
 	{"guest-content", onApplication, probeGuestContent},
 	{"members-pages", onApplication, probeMembersPages},
-	{"public-folder", onApplication, probePublicFolder},
+	{"mixed-folder", onApplication, probeMixedFolder},
 	{"credentials", onApplication, probeCredentials},
 	{"credentials-forced", onApplication, func(d dice, s *comboSite) {
 		s.host.add(`cache: {freshness: [{lifetime: 1h, force: true, status: [200, 302], ` +

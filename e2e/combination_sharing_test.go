@@ -96,8 +96,8 @@ func (s *comboSite) addPlainTTLResponses(d dice, folder string) {
 	}
 }
 
-// probePublicFolder checks that a proof for a folder shares no member's file in it, and keeps none from its member.
-func probePublicFolder(_ dice, s *comboSite) {
+// probeMixedFolder checks that a public file shares no member's file in its folder, and keeps none from its member.
+func probeMixedFolder(_ dice, s *comboSite) {
 	image := []string{"Content-Type", "image/png", "Last-Modified", pastHTTPDate}
 	visitorA, visitorB := memberA.with("Cookie", "id=$"), memberB.with("Cookie", "id=$")
 	s.serve(comboResource{path: "/uploads/logo.png", header: image, beforeProbes: func(s *comboScenario) {
