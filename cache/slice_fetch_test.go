@@ -12,7 +12,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"edgecdn/cache/policy"
 	"edgecdn/request/message"
 	"edgecdn/request/route"
 )
@@ -182,14 +181,14 @@ func TestStoredBodyAboveMaxBytesIsNotFetchedAgain(t *testing.T) {
 	}
 }
 
-// The variant limit holds under concurrent fetches.
-func TestVariantLimitUnderConcurrency(t *testing.T) {
+// No variant displaces another, even if they are fetched concurrently.
+func TestAllVariantsAreKept(t *testing.T) {
 	withFixture(t, func(t *testing.T, b *fixture) {
 		b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) {
 			time.Sleep(time.Duration(len(r.Header.Get("X-V"))) * time.Millisecond)
 			return originResponse(200, bytes.NewReader([]byte("a")), 1, "Cache-Control", "max-age=60", "Vary", "X-V")(r)
 		}
-		const all = 5*policy.VariantsMax + 7
+		const all = 300
 		send := func(i int) *recorder {
 			return b.do(context.Background(), b.request("GET", "/a", message.Field{"x-v", strconv.Itoa(i)}))
 		}
@@ -213,7 +212,7 @@ func TestVariantLimitUnderConcurrency(t *testing.T) {
 				kept++
 			}
 		}
-		if kept == 0 || kept > policy.VariantsMax {
+		if kept != all {
 			t.Error(kept, "variants are kept")
 		}
 	})

@@ -121,10 +121,9 @@ type NodeExplanation struct {
 	Prefetch string `json:"prefetch,omitempty"`
 	// Key has the lines of the cache key.
 	Key []string `json:"key,omitempty"`
-	// Vary lists the request headers that select a variant. Variants is the number of stored variants.
-	Vary     []string    `json:"vary,omitempty"`
-	Variants int         `json:"variants,omitempty"`
-	Copy     *StoredCopy `json:"copy,omitempty"`
+	// Vary lists the request headers that select a variant.
+	Vary []string    `json:"vary,omitempty"`
+	Copy *StoredCopy `json:"copy,omitempty"`
 	// Purges lists the purges that matched the URL, newest first. It is set only in the summary.
 	Purges []Purge `json:"purges,omitempty"`
 }

@@ -33,5 +33,5 @@ func withholds(rt *route.Route, name string) bool {
 	replaces := func(e route.Edit) bool { return e.Replaces && same(e.Name) }
 	_, normalised := rt.Vary[name]
 	return normalised || slices.ContainsFunc(rt.RequestEdits(), replaces) || slices.ContainsFunc(rt.Request.Remove, same) ||
-		rt.Request.Removes(name) || rt.Request.Removes(separatorsToHyphens.Replace(name))
+		rt.Withholds(name) || rt.Request.Removes(separatorsToHyphens.Replace(name))
 }

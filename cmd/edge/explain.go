@@ -99,7 +99,7 @@ func printExplanation(stdout io.Writer, e *view.Explanation) {
 	w.printField("prefetch", s.Prefetch)
 	w.printField("key", strings.Join(s.Key, "  "))
 	if len(s.Vary) > 0 {
-		w.printField("varies by", fmt.Sprintf("%s (%s on %s; select one with -H)", strings.Join(s.Vary, ", "), pluralize(int64(s.Variants), "variant"), s.Node))
+		w.printField("varies by", strings.Join(s.Vary, ", ")+" (select a variant with -H)")
 	}
 	if c := s.Copy; c != nil {
 		w.printField("response", fmt.Sprintf("%d, %s", c.Status, formatBytes(c.Bytes)))

@@ -38,7 +38,7 @@ hosts:
     access: {signed: {secret_file: /etc/edge/links.secret, signature: path}}
     cache:
       key: {only: true, query: {allow: []}}
-      freshness: [{lifetime: 24h, ignore: [vary]}]
+      freshness: [{lifetime: 24h}]
       stale_if_error: 24h
     response: *cors
     rules: [*preflight]

@@ -51,6 +51,21 @@ func (r *Route) ResponseEdits() []Edit { return r.responseEdits }
 // SecurityEdits returns the ResponseEdits that also apply to edge's own redirects and errors.
 func (r *Route) SecurityEdits() []Edit { return r.securityEdits }
 
+// Withholds reports whether the route's origins never get the client's value of a header. A bucket needs Origin only
+// for its CORS headers, so it gets none if the route sets those. A server may also refuse requests by Origin.
+func (r *Route) Withholds(name string) bool {
+	_, replaced := r.Request.Set[name]
+	if replaced || r.Request.Removes(name) {
+		return true
+	}
+	if name != "origin" {
+		return false
+	}
+	_, setsCORS := r.Response.Set["access-control-allow-origin"]
+	h := r.ownerHost
+	return setsCORS && !h.mayBeServer(r.Origin) && !slices.ContainsFunc(r.Fallbacks, h.mayBeServer)
+}
+
 // securityEdits selects CORS and browser security headers. Others may describe the content, or
 // be meant only for clients that pass the access checks.
 func securityEdits(edits []Edit) []Edit {

@@ -17,6 +17,7 @@ type host struct {
 	index   int      // see Route.HostIndex
 	names   []string // in lower case
 	origins []string
+	layouts map[string]*Layout // by origin; see SetLayouts
 	// pathSensitive makes Match refuse dot segments, because origins resolve them in different ways.
 	pathSensitive bool
 	// dropsSingleDots makes Match refuse "/./", because an access check or every origin would.
