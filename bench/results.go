@@ -159,7 +159,7 @@ func loadResults(dir string) ([]*result, error) {
 }
 
 // manualTopics have their tables in the manual. The other tables are in othersFile.
-var manualTopics = []string{"visits", "journeys", "shop", "gallery", "workload", "offload", "large", "small-machines"}
+var manualTopics = []string{"visits", "journeys", "shop", "gallery", "workload", "offload", "large"}
 
 // othersFile is the page in the directory of results.
 const othersFile = "README.md"
