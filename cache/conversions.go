@@ -69,7 +69,8 @@ func (c *conversions) mayWarn() bool {
 	return isDue && c.warnedAt.CompareAndSwap(last, new(time.Now()))
 }
 
-// conversionJob returns the job for a copy of p, and its hash. p's key is in r.KeyBuffer, to which the job points.
+// conversionJob returns the job that converts p by recipe, and the hash of the copy's key. r.KeyBuffer must hold
+// p's key. The job points into that buffer, so it is valid only until the buffer changes.
 func (cs *copies) conversionJob(r *message.Request, p *policy.Response, recipe *route.Recipe) (compress.Job, uint64) {
 	key := cs.copyKey(r, p, recipe.Name)
 	return compress.Job{

@@ -77,7 +77,8 @@ func (t *Tiered) unpin(c queuedCopy) {
 	}
 }
 
-// copyAfterHit queues the copy of an object in memory, unless each hit may have been the only request for an alias.
+// copyAfterHit queues an object in memory to be copied to disk, because it has been requested again. If several URLs
+// lead to the object, a crawler may have requested each URL once, so the object needs as many hits as it has URLs.
 func (t *Tiered) copyAfterHit(o *object) {
 	if int64(o.hits.Load()) >= int64(o.record.Load().meta.Aliases.Count) {
 		t.queueCopy(newQueuedCopy(o))

@@ -2,8 +2,9 @@ package share
 
 import "sync"
 
-// Budget divides a resource of the node among origins. Its methods take most, which is what one origin can get.
-// An eighth more exists for the others. The zero value is ready, and safe for concurrent use.
+// Budget divides a resource of the node among origins. The parameter most of its methods is the largest amount that
+// one origin can get. The whole resource is an eighth larger, so that other origins still get some of it.
+// The zero value is ready, and safe for concurrent use.
 type Budget struct {
 	mu     sync.Mutex
 	ledger Ledger[string]
