@@ -16,8 +16,8 @@ func TestOnlyThePreviousReleaseWorksBesideThisOne(t *testing.T) {
 	}{
 		{"the next release", protocolLevel + 1, false},
 		{"a private build", protocolLevel, false},
-		{"0.12-g81e877d", 3, false},
-		{"0.11-g3081c71", 2, true},
+		{"0.13-g4dc8312", 4, false},
+		{"0.12-g81e877d", 3, true},
 		{"e3fe6ce", 1, true},
 	} {
 		t.Run(release.version, func(t *testing.T) {

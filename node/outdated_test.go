@@ -46,7 +46,7 @@ type releasePair struct {
 }
 
 func TestBesideThePreviousRelease(t *testing.T) {
-	runReleasePair(t, "0.12.0", 3, func(p *releasePair) {
+	runReleasePair(t, "0.13.0", 4, func(p *releasePair) {
 		p.wantFetchesPerURL(1)
 		p.wantPurge(p.current, p.earlier, true)
 		p.wantPurge(p.earlier, p.current, true)
@@ -56,7 +56,7 @@ func TestBesideThePreviousRelease(t *testing.T) {
 }
 
 func TestBesideAnOutdatedRelease(t *testing.T) {
-	runReleasePair(t, "0.11.0", 2, func(p *releasePair) {
+	runReleasePair(t, "0.12.0", 3, func(p *releasePair) {
 		p.wantFetchesPerURL(2)
 		p.wantPurge(p.current, p.earlier, true)
 		p.wantPurge(p.earlier, p.current, true)

@@ -85,10 +85,10 @@ var (
 	historyUnwritable = addToTable(view.AreaNodes, "history-unwritable", view.Warning,
 		"cannot write the history",
 		"Check the data directory's disk.")
-	// Only nodes and histories of release 0.12 have this problem.
+	// Only histories of release 0.12 have this problem.
 	_ = addToTable(view.AreaNodes, "images-unusable", view.Warning,
 		"cache.images has no effect",
-		"Upgrade the node: only release 0.12 has this problem.")
+		"None: only the history of release 0.12 has this problem.")
 	logsLate = addToTable(view.AreaNodes, "access-logs-late", view.Warning,
 		"access logs for NAME are late",
 		"Repair the destination, or the network to it.")

@@ -181,11 +181,11 @@ func TestGoneProblems(t *testing.T) {
 // The oldest releases have no stream to this one.
 func TestOutdatedProblems(t *testing.T) {
 	wantProblems(t, memberProblems([]cluster.Member{
-		{Name: "current", Status: cluster.Alive, Release: 4, Version: "0.13-dev"},
-		{Name: "previous", Status: cluster.Alive, Release: 3, Version: "v0.12.0"},
-		{Name: "stopped", Status: cluster.Left, Release: 2, Version: "0.11-dev"},
+		{Name: "current", Status: cluster.Alive, Release: 5, Version: "0.14-dev"},
+		{Name: "previous", Status: cluster.Alive, Release: 4, Version: "v0.13.0"},
+		{Name: "stopped", Status: cluster.Left, Release: 3, Version: "0.12-dev"},
 		{Name: "unseen", Status: cluster.Dead},
-		{Name: "old", Status: cluster.Alive, Release: 2, Version: "0.11-dev"},
+		{Name: "old", Status: cluster.Alive, Release: 3, Version: "0.12-dev"},
 	}), "degraded | node old runs a release that is too old | "+
 		"it shares no cache, publishes or certificates: upgrade it, one release at a time")
 }

@@ -163,13 +163,8 @@ const RedirectLoopNote = "this URL redirects to itself, usually because an http:
 
 // Explain queries all nodes about a request. It returns an error only if q is invalid.
 func (v *View) Explain(ctx context.Context, q ExplainQuery) (*Explanation, error) {
-	parsed, err := q.Parse()
-	if err != nil {
+	if _, err := q.Parse(); err != nil {
 		return nil, err
-	}
-	q.Client = ""
-	if parsed.Client.IsValid() { // release 0.12 reads only this form
-		q.Client = parsed.Client.String()
 	}
 	e := new(Explanation)
 	var purges []Purge

@@ -117,15 +117,3 @@ func matchTitle(pattern, title string) (subjects []string, ok bool) {
 	}
 	return subjects, ok
 }
-
-// withCode completes a problem that a node of release 0.12 reports. Release 0.14 can drop this function.
-func (p Problem) withCode() Problem {
-	switch {
-	case p.Code != "":
-	case p.Omitted > 0:
-		p.Code, _ = Recognize(p.Kind)
-	default:
-		p.Code, p.Subjects = Recognize(p.What)
-	}
-	return p
-}

@@ -36,13 +36,9 @@ func hasRoomFor(f *Filter, watches []*watch) bool {
 	return withinShare && len(watches) < watchesMax
 }
 
-// forTenant returns a node's answer without the requests of other hosts. A node that has not applied the filter also
-// counts such requests, and may have left out the tenant's in their favour.
+// forTenant returns a node's answer with only what a token for hosts may see.
 func (a tailResponse) forTenant(hosts []string) tailResponse {
-	own := tailResponse{Refused: a.Refused, OnlyAllowed: a.OnlyAllowed}
-	if a.OnlyAllowed {
-		own.Matched = a.Matched
-	}
+	own := tailResponse{Matched: a.Matched, Refused: a.Refused}
 	for _, e := range a.Entries {
 		if authority.MatchesAny(hosts, e.Host) {
 			own.Entries = append(own.Entries, e.forTenant())

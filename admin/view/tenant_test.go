@@ -5,9 +5,8 @@ import (
 	"testing"
 )
 
-// Release 0.12 ignores Filter.AllowedHosts.
-func TestTenantGetsNoRequestOfOthersFromAnOlderNode(t *testing.T) {
-	answer := tailResponse{Matched: 99, Entries: []Entry{
+func TestTenantSeesOnlyItsOwnRequestsAndFields(t *testing.T) {
+	answer := tailResponse{Entries: []Entry{
 		{Host: "other.test"}, {Host: "own.test.other.test"}, {Host: ""},
 		{Host: "own.test:8443", Origin: "other", SharedWith: "7", Why: "cache.bypass is set at sites/other.yaml:3"},
 	}}

@@ -5,8 +5,6 @@ package peer
 //	POST /image-copy   a cache.ImageCopyRequest in JSON
 //	200                the copy, or no body and Edge-Verdict
 //	409                refused: convert the image yourself
-//
-// Release 0.12 takes the request for a malformed fetch, and responds with 400.
 
 import (
 	"context"

@@ -6,7 +6,7 @@ package purged
 // top bit marks a whole-slot invalidation. Records need no checksum: a record garbled by a crash either
 // matches nothing or causes misses. A first record with order 0 holds the
 // swept order in place of a hash. Any other record with order 0 holds the source of the records after it: a host
-// in place of the hash, and in the top bit whether they have overflowed. Release 0.12 skips such records.
+// in place of the hash, and in the top bit whether they have overflowed.
 
 import (
 	"bytes"

@@ -273,15 +273,16 @@ class RunningNode(unittest.TestCase):
         def outcome(probe, what, nodes_before="", **args):
             def status():
                 nodes = "a" if self.config.read_text() == "new" else nodes_before
-                return {"not_ready": [], "problems": nodes and [{"level": "critical", "what": what, "nodes": list(nodes)}]}, ""
+                return {"not_ready": [], "problems": nodes and [{"level": "critical", "what": what, "code": what.split()[0],
+                                                                 "subjects": what.split()[1:], "nodes": list(nodes)}]}, ""
 
             with mock.patch.object(node, "status", status):
                 return self.outcome([probe], [probe], **args)
 
-        errors = "host shop.test: most responses are 5xx"
-        for what in ("origin web is down", errors):
+        errors = "host-most-5xx shop.test"
+        for what in ("origin-down web", errors):
             self.assertEqual((outcome(DOWN, what), outcome(OK, what), outcome(OK, what, "ab")), ("warned", "undone", "kept"), what)
-        for what in ("origin web2 is down", "the node is out of service"):
+        for what in ("origin-down web2", "node-out-of-service"):
             self.assertEqual(outcome(DOWN, what), "undone", what)
         self.assertEqual(outcome(OK, errors, maintenance=["shop.test"]), "kept")
         self.assertEqual(outcome(MAINTENANCE, errors, maintenance=["www.test"]), "undone")
@@ -293,49 +294,41 @@ class RunningNode(unittest.TestCase):
         with mock.patch.object(node, "status", status):
             return self.outcome([OK], [OK])
 
-    def test_codes_and_titles_are_those_of_edge(self):
+    def test_codes_are_those_of_edge(self):
         manual = (ROLE.parents[3] / "docs/reference/problems.md").read_text()
-        for code in (*node.WARNING_CODES, *node.FLOOD_CODES):
-            self.assertIn(code, node.TITLES_WITHOUT_CODES)
-        for code, title in node.TITLES_WITHOUT_CODES.items():
-            self.assertRegex(manual, rf"\| `{code}` \| \w+ \| {re.escape(title)} \|")
+        for code in (*node.WARNING_CODES, *node.FLOOD_CODES, node.NO_CERTIFICATE, "origin-down", "host-most-5xx"):
+            self.assertIn(f"| `{code}` |", manual)
 
     def test_closed_address_removed_certificate_and_stalled_disk_only_warn(self):
         for code in node.WARNING_CODES:
-            for problem in ({"what": node.TITLES_WITHOUT_CODES[code].replace("NAME", "b")}, {"what": "reworded", "code": code}):
-                self.assertEqual(self.outcome_of_problems([], [{"level": "critical", **problem}]), "warned", problem)
+            self.assertEqual(self.outcome_of_problems([], [{"level": "critical", "what": "any", "code": code}]), "warned", code)
 
     def test_problem_is_known_by_its_code(self):
-        def problem(what, code="", *subjects, **more):
-            return {"level": "critical", "what": what, **({"code": code, "subjects": list(subjects)} if code else {}), **more}
+        def problem(what, code, *subjects, **more):
+            return {"level": "critical", "what": what, "code": code, "subjects": list(subjects), **more}
 
         for before, after, want in [
             (problem("stream a is down", "stream-down", "a"), problem("reworded", "stream-down", "a"), "kept"),
             (problem("the same", "stream-down", "a"), problem("the same", "stream-down", "b"), "undone"),
             (problem("more", "stream-down", omitted=1), problem("reworded", "stream-down", "b"), "kept"),
             (problem("more", "stream-down", omitted=1), problem("reworded", "origin-down", "b"), "undone"),
-            # One side is release 0.12.
-            (problem("origin a is down"), problem("reworded", "origin-down", "a"), "kept"),
-            (problem("origin a is down"), problem("origin b is down", "origin-down", "b"), "undone"),
-            (problem("stream a is down"), problem("stream a is down", "stream-down", "a"), "kept"),
-            (problem("stream a is down", "stream-down", "a"), problem("stream a is down"), "kept"),
-            (problem("stream a is down"), problem("stream b is down", "stream-down", "b"), "undone"),
         ]:
             self.assertEqual(self.outcome_of_problems([before], [after]), want, (before, after))
 
     def test_summary_is_no_new_problem(self):
-        self.assertEqual(node.critical({"problems": [{"level": "critical", "what": 'more like "origin NAME is down"', "omitted": 2}]}), [])
+        self.assertEqual(node.critical({"problems": [{"level": "critical", "what": 'more like "origin NAME is down"', "code": "origin-down", "omitted": 2}]}), [])
 
     def test_problem_that_was_omitted_is_not_new(self):
-        down = {"level": "critical", "what": "origin k is down", "kind": "origin NAME is down"}
-        for kind, omitted, want in ((down["kind"], 1, "kept"), (down["kind"], 0, "undone"), ("stream NAME is down", 1, "undone")):
-            problems = {"right": {"level": "critical", "what": "another", "kind": kind, "omitted": omitted}, "new": down}
+        down = {"level": "critical", "what": "origin k is down", "code": "origin-down", "subjects": ["k"]}
+        for code, omitted, want in (("origin-down", 1, "kept"), ("origin-down", 0, "undone"), ("stream-down", 1, "undone")):
+            problems = {"right": {"level": "critical", "what": "another", "code": code, "omitted": omitted}, "new": down}
             with mock.patch.object(node, "status", lambda by=problems: ({"not_ready": [], "problems": [by[self.config.read_text()]]}, "")):
-                self.assertEqual(self.outcome([OK], [OK]), want, (kind, omitted))
+                self.assertEqual(self.outcome([OK], [OK]), want, (code, omitted))
 
     def test_remedy_for_a_flood_is_kept(self):
-        for before, want in {"origin web is overloaded": "kept", "origin web: requests pile up": "kept", "the disk is slow": "undone"}.items():
-            problems = {"right": {"level": "warning", "what": before}, "new": {"level": "critical", "what": "host a: most responses are 5xx"}}
+        for before, want in {"origin-overloaded": "kept", "origin-requests-pile-up": "kept", "disk-slow": "undone"}.items():
+            problems = {"right": {"level": "warning", "what": "any", "code": before},
+                        "new": {"level": "critical", "what": "5xx", "code": "host-most-5xx", "subjects": ["a"]}}
             with mock.patch.object(node, "status", lambda by=problems: ({"not_ready": [], "problems": [by[self.config.read_text()]]}, "")):
                 self.assertEqual(self.outcome([OK], [OK]), want, before)
 
@@ -410,7 +403,7 @@ class RunningNode(unittest.TestCase):
     def test_unknown_certificates_are_no_proof(self):
         self.failing = {"certs"}
         self.step("apply", "new")
-        with mock.patch.object(node, "status", lambda: ({"problems": [{"what": "no ACME certificate for www.a.test"}]}, "")):
+        with mock.patch.object(node, "status", lambda: ({"problems": [{"what": "no ACME certificate for www.a.test", "code": node.NO_CERTIFICATE}]}, "")):
             self.assertRaises(node.Failure, node.certificates, "a")
 
     def test_operator_keeps_the_token(self):
