@@ -110,7 +110,7 @@ func TestMedian(t *testing.T) {
 	}
 }
 
-// docs/performance.md and its plots must match those generated from the committed results.
+// docs/performance.md must match those generated from the committed results.
 func TestPageMatchesResults(t *testing.T) {
 	all, err := loadResults("results")
 	if err != nil || len(all) == 0 {
@@ -125,9 +125,5 @@ func TestPageMatchesResults(t *testing.T) {
 	manual, others := pages(all)
 	checkFile("performance.md", manual)
 	checkFile("../bench/results/"+othersFile, others)
-	for _, r := range all {
-		if len(r.Bars) > 0 {
-			checkFile(r.plotFile(), r.plot())
-		}
-	}
+
 }

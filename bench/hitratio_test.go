@@ -1,16 +1,14 @@
 package main
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"runtime"
 	"slices"
 	"testing"
+	"time"
 
 	"edgecdn/cache/store"
-
-	"golang.org/x/sync/errgroup"
 )
 
 // edgePolicy replays requests through edge's memory tier.
@@ -33,20 +31,6 @@ func (c *edgePolicy) request(key uint64, size int64) bool {
 	return c.tier.Request(k, size)
 }
 
-// policies lists the policies to compare. edge's must be first.
-var policies = []struct {
-	name string
-	new  func(limit, mean int64) cachePolicy
-}{
-	{"ours", func(limit, _ int64) cachePolicy { return newEdgePolicy(limit) }},
-	{"LRU", func(limit, _ int64) cachePolicy { return newLRU(limit) }},
-	{"SIEVE", func(limit, _ int64) cachePolicy { return newSIEVE(limit) }},
-	{"S3-FIFO", func(limit, _ int64) cachePolicy { return newS3FIFO(limit) }},
-	{"W-TinyLFU", func(limit, _ int64) cachePolicy { return newTinyLFU(limit) }},
-	{"GDSF", func(limit, _ int64) cachePolicy { return newGDSF(limit) }},
-	{"ristretto", newPlainRistretto},
-}
-
 // replay returns object and byte hit ratios after the first quarter.
 func replay(tr *trace, c cachePolicy) (object, byBytes float64) {
 	var hits, hitBytes, all, allBytes int64
@@ -61,78 +45,63 @@ func replay(tr *trace, c cachePolicy) (object, byBytes float64) {
 			hits, hitBytes = hits+1, hitBytes+size
 		}
 	}
-	if c, ok := c.(interface{ close() }); ok {
-		c.close()
-	}
 	return float64(hits) / float64(all), float64(hitBytes) / float64(allBytes)
 }
 
 // hitRatioGoals lists the cache sizes, as fractions of the trace's footprint. Each goal is the minimum
-// for relativeToBest, averaged over the traces.
+// of edge's object hit ratio divided by the best other policy's, averaged over the traces.
 var hitRatioGoals = []struct {
 	share float64
 	goal  float64
 }{{0.001, 0.90}, {0.01, 0.93}, {0.1, 0.95}}
 
-// TestHitRatio checks that edge's policy meets hitRatioGoals. It replays only the short trace unless
-// EDGE_HITRATIO=all is set. If EDGE_HITRATIO_OUT names the repository root, it writes the results for
-// bench/results/README.md.
+// TestHitRatio checks that edge's policy meets hitRatioGoals, beside the recorded ratios of other policies. It replays
+// only the short trace. With EDGE_HITRATIO=all, it replays all traces and records edge's ratios.
 func TestHitRatio(t *testing.T) {
+	results, err := loadResults("results")
+	if err != nil {
+		t.Fatal(err)
+	}
+	recorded := results[slices.IndexFunc(results, func(r *result) bool { return r.Topic == "hitratio" })]
 	traces := []*trace{adaptsizeTrace(t)}
-	if os.Getenv("EDGE_HITRATIO") == "all" {
+	replaysAll := os.Getenv("EDGE_HITRATIO") == "all"
+	if replaysAll {
 		traces = append(traces, metaTrace(t, 0.08), zipfTrace(3_000_000))
 	}
-	var results []hitRatios
 	for _, s := range hitRatioGoals {
 		sum := 0.0
 		for _, tr := range traces {
-			r := comparePolicies(tr, s.share)
-			t.Log(r)
-			results = append(results, r)
-			sum += r.relativeToBest()
+			sum += replayAndRecord(t, tr, s.share, recorded)
 		}
 		if mean := sum / float64(len(traces)); mean < s.goal {
 			t.Errorf("at %g of the footprint: object hit ratio is %.3f of the best on average, want %.2f", s.share, mean, s.goal)
 		}
 	}
-	if root := os.Getenv("EDGE_HITRATIO_OUT"); root != "" {
-		if err := errors.Join(writeRatioTable(root, results), writeRatioPlot(root, results)); err != nil {
+	if replaysAll {
+		recorded.Date = time.Now().UTC().Format(time.DateOnly)
+		recorded.Versions["go"] = runtime.Version()
+		if err := recorded.write("results/hitratio.json"); err != nil {
 			t.Error(err)
 		}
 	}
 }
 
-// hitRatios holds the results for one trace and cache size, in the order of policies.
-type hitRatios struct {
-	trace                    string
-	cacheFraction            float64
-	objectRatios, byteRatios []float64
-}
-
-func comparePolicies(tr *trace, share float64) hitRatios {
-	total, objects := tr.footprint()
-	r := hitRatios{tr.name, share, make([]float64, len(policies)), make([]float64, len(policies))}
-	var group errgroup.Group
-	group.SetLimit(runtime.GOMAXPROCS(0))
-	for i, c := range policies {
-		group.Go(func() error {
-			r.objectRatios[i], r.byteRatios[i] = replay(tr, c.new(int64(float64(total)*share), total/objects))
-			return nil
-		})
+// replayAndRecord enters edge's ratios in the row of a trace and a size, and returns its object hit ratio divided by
+// the best other policy's. A row has the trace, the size, edge's ratios, those of the others, and that quotient.
+func replayAndRecord(t *testing.T, tr *trace, share float64, recorded *result) float64 {
+	size := fmt.Sprintf("%g %%", share*100)
+	row := recorded.Rows[slices.IndexFunc(recorded.Rows, func(row []string) bool { return row[0] == tr.name && row[1] == size })]
+	best := 0.0
+	for _, cell := range row[3 : len(row)-1] {
+		var ratio float64
+		if _, err := fmt.Sscan(cell, &ratio); err != nil {
+			t.Fatal(err)
+		}
+		best = max(best, ratio)
 	}
-	_ = group.Wait() // always nil
-	return r
-}
-
-// relativeToBest returns edge's object hit ratio divided by the best of the other policies.
-func (r hitRatios) relativeToBest() float64 {
-	return r.objectRatios[0] / slices.Max(r.objectRatios[1:])
-}
-
-func (r hitRatios) String() string {
-	line := fmt.Sprintf("%-9s %4.1f%%:", r.trace, r.cacheFraction*100)
-	for i, c := range policies {
-		line += fmt.Sprintf(" %s %.3f/%.3f", c.name, r.objectRatios[i], r.byteRatios[i])
-	}
-	return line + fmt.Sprintf("  ours/best %.3f", r.relativeToBest())
+	object, byBytes := replay(tr, newEdgePolicy(int64(float64(tr.footprint())*share)))
+	row[2] = fmt.Sprintf("%.3f / %.3f", object, byBytes)
+	row[len(row)-1] = fmt.Sprintf("%.2f", object/best)
+	t.Log(row)
+	return object / best
 }

@@ -20,17 +20,16 @@ type trace struct {
 	sizes    []int64
 }
 
-// footprint returns the total size and the number of the distinct objects requested.
-func (tr *trace) footprint() (total, objects int64) {
+// footprint returns the total size of the distinct objects requested.
+func (tr *trace) footprint() (total int64) {
 	seen := make([]bool, len(tr.sizes))
 	for _, id := range tr.requests {
 		if !seen[id] {
 			seen[id] = true
 			total += tr.sizes[id]
-			objects++
 		}
 	}
-	return total, objects
+	return total
 }
 
 func openTrace(t testing.TB, name string) io.ReadCloser {

@@ -229,3 +229,15 @@ func (p *process) residentBytesByProcess() (map[int]float64, error) {
 	}
 	return resident, err
 }
+
+// resetConns closes connections without leaving their ports in TIME_WAIT.
+func resetConns(conns []net.Conn) {
+	for _, c := range conns {
+		if tcp, ok := c.(*net.TCPConn); ok {
+			tcp.SetLinger(0)
+		}
+		if c != nil {
+			c.Close()
+		}
+	}
+}

@@ -106,7 +106,6 @@ func (s *suite) measureRow(ctx context.Context, t *benchmarkTopic, spec *row, r 
 		}
 	}
 	r.Rows = append(r.Rows, append(formatRow(spec.name, "%.1f", cost), fmt.Sprintf("%.0f", rate)))
-	r.Bars = append(r.Bars, chartRow{spec.name, cost})
 	fmt.Println(t.name, strings.Join(r.Rows[len(r.Rows)-1], "  "))
 	return nil
 }

@@ -173,3 +173,17 @@ func freeAddress() (string, error) {
 	}
 	return "", errors.New("no free port")
 }
+
+// awaitIdle waits up to five seconds for a server to stop using CPU, so that it does not slow down the
+// next server's round.
+func (p *process) awaitIdle() {
+	tick := time.NewTicker(100 * time.Millisecond)
+	defer tick.Stop()
+	for range 50 {
+		before, _ := p.cpu()
+		<-tick.C
+		if after, err := p.cpu(); err != nil || after-before < 2*time.Millisecond {
+			return
+		}
+	}
+}

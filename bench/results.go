@@ -23,7 +23,6 @@ type result struct {
 	Versions map[string]string   `json:"versions"`
 	Columns  []string            `json:"columns"`
 	Rows     [][]string          `json:"rows"`
-	Bars     []chartRow          `json:"bars,omitempty"` // chart data; the values follow the order of Columns
 	Samples  map[string][]sample `json:"samples,omitempty"`
 }
 
@@ -43,9 +42,6 @@ func (r *result) write(file string) error {
 func (r *result) markdown(common *result) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "## %s\n\n%s\n\n", r.Title, r.Text)
-	if len(r.Bars) > 0 {
-		fmt.Fprintf(&b, "![Chart](%s)\n\n", r.plotFile())
-	}
 	b.WriteString(table(r.Columns, r.Rows))
 	if r.Note != "" {
 		fmt.Fprintf(&b, "\n%s\n", r.Note)
@@ -129,10 +125,10 @@ Figures that vary between runs have two or three significant digits. Ratios are 
 
 // topicPageOrder come first on the page, in this order.
 var topicPageOrder = []string{
-	"visits", "journeys", "shop", "gallery", "workload", "offload", "cookies", "network", "failover", "neighbours",
+	"visits", "journeys", "shop", "gallery", "workload", "offload", "cookies", "network", "failover",
 	"http1", "http1-tls", "http2", "http3",
 	"disk", "disk-tls", "visitor", "browser", "miss", "pass", "pass-tls", "pass-h2", "handshakes", "origin-handshakes",
-	"overload", "uplink", "live", "burst", "latency", "heap", "large", "idle", "layer4-tcp", "layer4-udp", "dns", "steering",
+	"overload", "uplink", "latency", "large", "idle", "layer4-tcp", "layer4-udp", "dns", "steering",
 }
 
 // loadResults reads all results in a directory, in the order of the page.
@@ -192,19 +188,11 @@ func pages(results []*result) (manual, others string) {
 	return manual, strings.ReplaceAll(others, "](", "](../../docs/")
 }
 
-// generatePage generates the pages and their plots from the files in the results directory.
+// generatePage generates the pages from the files in the results directory.
 func generatePage(results, file string) error {
 	all, err := loadResults(results)
 	if err != nil || len(all) == 0 {
 		return err
-	}
-	for _, r := range all {
-		if len(r.Bars) == 0 {
-			continue
-		}
-		if err := os.WriteFile(filepath.Join(filepath.Dir(file), r.plotFile()), []byte(r.plot()), 0o644); err != nil {
-			return err
-		}
 	}
 	manual, others := pages(all)
 	if err := os.WriteFile(filepath.Join(results, othersFile), []byte(others), 0o644); err != nil {
