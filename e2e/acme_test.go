@@ -20,6 +20,8 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+
+	"edgecdn/internal/testlevel"
 )
 
 const dnsChallengeConfig = `node: {name}
@@ -58,7 +60,7 @@ func queryTXT(t *testing.T, server, name string) (all []string) {
 // use the same TXT name, and the CA queries only the first node's DNS server. TXT records that an
 // operator adds also reach all nodes, survive a restart and can be deleted.
 func TestACMEChallengesThroughOwnDNS(t *testing.T) {
-	full(t)
+	testlevel.RequireRelease(t)
 	listen, addrs := freeAddresses(t, "127.0.0.1", "127.0.0.1"), freeAddresses(t, "127.0.0.1", "127.0.0.1")
 	ca := startCA(t, addrs[0], freeAddress(t), freeAddress(t), longLifetime)
 	directory, root := ca.directoryURL, ca.root
@@ -141,7 +143,7 @@ func writeSelfSigned(t *testing.T, dir string) (cert, key string) {
 
 // The guide's example gets a wildcard on a single node, for a domain whose DNS is hosted elsewhere.
 func TestACMEWildcardOfTheGuide(t *testing.T) {
-	full(t)
+	testlevel.RequireRelease(t)
 	edgeDNS := freeAddress(t)
 	resolver := startResolver(t, edgeDNS)
 	ca := startCA(t, resolver, freeAddress(t), freeAddress(t), longLifetime)

@@ -14,6 +14,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"edgecdn/internal/testlevel"
 )
 
 // sessionEndpoints are two endpoints that respond with their number and the cookies received.
@@ -175,7 +177,7 @@ func TestApplicationBehindAShield(t *testing.T) {
 }
 
 func TestSocketIOPolling(t *testing.T) {
-	full(t)
+	testlevel.RequireRelease(t)
 	dir, a, b := npmProject(t, "socketio"), loopbackPort(t), loopbackPort(t)
 	for _, port := range []string{a, b} {
 		startCommand(t, "node %s %s", filepath.Join(dir, "server.js"), port).awaitOutput(t, "listening")

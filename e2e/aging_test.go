@@ -29,7 +29,7 @@ const (
 )
 
 func TestAging(t *testing.T) {
-	full(t)
+	testlevel.RequireRelease(t)
 	t.Parallel()
 	c := startAging(t, 1)
 	c.runRandomSteps(func(step int) bool { return step < 240 })

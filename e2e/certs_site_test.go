@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+
+	"edgecdn/internal/testlevel"
 )
 
 const (
@@ -27,7 +29,7 @@ const (
 // startStandaloneNode starts a node without a cluster. The returned reload function sets its ACME
 // names.
 func startStandaloneNode(t *testing.T, listeners, hosts string) (f *certFleet, n *certNode, reload func(names string)) {
-	full(t)
+	testlevel.RequireRelease(t)
 	f = newCertFleet(t, 1, longLifetime)
 	n = f.nodes[0]
 	write := func(tls string) {
@@ -66,7 +68,7 @@ func TestCertsChallengesPrecedeRedirectsAndAccessChecks(t *testing.T) {
 
 // The certificate lasts 15 s, so the node renews it by itself.
 func TestCertsRenewalFailsBecauseDNSMoved(t *testing.T) {
-	full(t)
+	testlevel.RequireRelease(t)
 	t.Parallel()
 	const name = "www.moving.example"
 	var pointsTo atomic.Value
@@ -199,7 +201,7 @@ func TestCertsProtectedSiteWithRealClients(t *testing.T) {
 }
 
 func TestCertsExternalAccountBinding(t *testing.T) {
-	full(t)
+	testlevel.RequireRelease(t)
 	f := newCertFleet(t, 2, longLifetime)
 	f.ca.kill()
 	f.ca = startPebble(t, f.resolver, f.http, f.https, longLifetime, true)
@@ -241,7 +243,7 @@ func TestCertsExternalAccountBinding(t *testing.T) {
 
 // A node that lacks a file for ACME serves its certificates, but sends the CA nothing until a reload finds the file.
 func TestCertsWithoutTheRootFile(t *testing.T) {
-	full(t)
+	testlevel.RequireRelease(t)
 	f := newCertFleet(t, 1, longLifetime)
 	f.hostSettings = `}, {names: [localhost], origin: o` // a node with only one host would refuse to start
 	n := f.nodes[0]

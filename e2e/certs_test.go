@@ -27,6 +27,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	network "edgecdn/e2e/relay"
+
+	"edgecdn/internal/testlevel"
 )
 
 const customerName = "www.customer.example"
@@ -75,7 +77,7 @@ func TestCertsOneOrderForSixNodes(t *testing.T) {
 }
 
 func TestCertsOrderingNodeIsKilled(t *testing.T) {
-	full(t)
+	testlevel.RequireRelease(t)
 	f := newCertFleet(t, 3, longLifetime)
 	for i, step := range []string{"/sign-me-up", "/order-plz", "/chalZ/", "/finalize-order/", "/certZ/"} {
 		f.start()
@@ -105,7 +107,7 @@ func TestCertsOrderingNodeIsKilled(t *testing.T) {
 
 // The CA's renewal information (ARI) triggers the renewal, which would otherwise begin only after 80 s.
 func TestCertsRenewalAfterOrdererIsGone(t *testing.T) {
-	full(t)
+	testlevel.RequireRelease(t)
 	f := newCertFleet(t, 3, 2*time.Minute).start()
 	killed := make(chan struct{})
 	var ordered atomic.Bool // the order itself also requests renewal information
@@ -135,7 +137,7 @@ func TestCertsRenewalAfterOrdererIsGone(t *testing.T) {
 }
 
 func TestCertsPartitionDuringRenewal(t *testing.T) {
-	full(t)
+	testlevel.RequireRelease(t)
 	f := newCertFleet(t, 4, longLifetime)
 	var relays []*network.Relay
 	var running sync.WaitGroup
@@ -172,7 +174,7 @@ func TestCertsPartitionDuringRenewal(t *testing.T) {
 
 func TestCertsOneOfHundredNamesHasNoCNAME(t *testing.T) {
 	const wrong = "www.forgotten.example"
-	full(t)
+	testlevel.RequireRelease(t)
 	f := newCertFleet(t, 6, longLifetime).start()
 	names := []string{wrong}
 	for i := range 99 {
@@ -204,7 +206,7 @@ func TestCertsOneOfHundredNamesHasNoCNAME(t *testing.T) {
 }
 
 func TestCertsRenewAndRevoke(t *testing.T) {
-	full(t)
+	testlevel.RequireRelease(t)
 	f := newCertFleet(t, 2, longLifetime)
 	a, b := f.nodes[0], f.nodes[1]
 	cert, key := writeSelfSigned(t, t.TempDir())
@@ -267,7 +269,7 @@ func TestCertsRenewAndRevoke(t *testing.T) {
 
 // The limit is relative, because CPU time differs between machines, and on a shared one from minute to minute.
 func TestCertsTenThousandStoredNames(t *testing.T) {
-	full(t)
+	testlevel.RequireRelease(t)
 	if start, parsing := startWithTenThousandNames(t); start > 3*parsing {
 		t.Errorf("the start took %v of CPU, want at most 3 times the %v for parsing its files", start, parsing)
 	}

@@ -71,7 +71,7 @@ func TestCombinations(t *testing.T) {
 		runCombination(t, comboProgram(t), testseed.For(t), coverage, time.Microsecond, true)
 		return
 	}
-	if !isFull(t) { // one node, without a second compilation
+	if !testlevel.Full() { // one node, without a second compilation
 		runCombination(t, filepath.Join(binDir, "edge"), 1, coverage, time.Microsecond, true)
 		return
 	}

@@ -10,11 +10,13 @@ import (
 	"testing"
 
 	"github.com/chromedp/chromedp"
+
+	"edgecdn/internal/testlevel"
 )
 
 // Chromium loads a Vite site from one node, and its next version as a delta from another.
 func TestDictionaryUnderChromium(t *testing.T) {
-	full(t)
+	testlevel.RequireRelease(t)
 	requireProgram(t, "chromium")
 	project := npmProject(t, "vite")
 	build := startIn(t, project, "node", "update.js")

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"edgecdn/internal/testlevel"
 )
 
 // startAPI starts a node with one origin and one host, which have the given YAML settings.
@@ -33,7 +35,7 @@ func (c *client) send(t *testing.T, method, target, body string, fields ...strin
 }
 
 func TestGraphQLWithYoga(t *testing.T) {
-	full(t)
+	testlevel.RequireRelease(t)
 	dir, yoga := npmProject(t, "apis"), freeAddress(t)
 	startIn(t, dir, "node", "yoga.js", yoga).awaitOutput(t, "listening")
 	n := startAPI(t, `url: "http://`+yoga+`"`, "routes: [{path: /graphql, graphql: true}]")

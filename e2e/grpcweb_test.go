@@ -14,13 +14,15 @@ import (
 	"testing"
 
 	"github.com/chromedp/chromedp"
+
+	"edgecdn/internal/testlevel"
 )
 
 // apiProgram builds a program of the module in apis/, which keeps pion and the conformance
 // suite out of the main module.
 func apiProgram(t *testing.T, pkg string) string {
 	t.Helper()
-	full(t)
+	testlevel.RequireRelease(t)
 	program := filepath.Join(binDir, path.Base(pkg))
 	cmd := exec.Command("go", "build", "-C", "apis", "-o", program, pkg)
 	cmd.Env = compilerEnv("CGO_ENABLED=0")
@@ -96,7 +98,7 @@ func TestGRPCWebTranslation(t *testing.T) {
 }
 
 func TestGRPCWebInBrowser(t *testing.T) {
-	full(t)
+	testlevel.RequireRelease(t)
 	requireProgram(t, "chromium")
 	dir, server := npmProject(t, "apis"), freeAddress(t)
 	start(t, apiProgram(t, "./grpcserver"), server).awaitOutput(t, "listening")

@@ -18,12 +18,13 @@ import (
 	"github.com/chromedp/chromedp"
 
 	network "edgecdn/e2e/relay"
+	"edgecdn/internal/testlevel"
 	"edgecdn/server/gate"
 )
 
 // After a GOAWAY, Chromium keeps its HTTP/3 connection, and opens another for the next request.
 func TestPollingTabKeepsOneConnectionOnCrowdedNode(t *testing.T) {
-	full(t)
+	testlevel.RequireRelease(t)
 	requireProgram(t, "chromium")
 	n := longLivedConfig{server: "limits: {connections: 48}"}.start(t, startLongLivedOrigin(t, false).URL)
 	b := startBrowser(t, n, true)
@@ -52,7 +53,7 @@ func TestPollingTabKeepsOneConnectionOnCrowdedNode(t *testing.T) {
 
 // Chromium gives a download that begins with a link the urgency of a page.
 func TestImageAndScriptOvertakeADownload(t *testing.T) {
-	full(t)
+	testlevel.RequireRelease(t)
 	requireProgram(t, "chromium")
 	n := startEdge(t, &sampleOrigin{url: startDownloadSite(t)})
 	behindLink := *n

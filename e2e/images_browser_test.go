@@ -12,6 +12,7 @@ import (
 
 	"edgecdn/cache/images/imagestest"
 	"edgecdn/internal/picture"
+	"edgecdn/internal/testlevel"
 )
 
 // differenceScript draws two images into a grid of 16 by 12, and returns their mean difference out of 255. The coarse
@@ -36,7 +37,7 @@ const differenceScript = `(async () => {
 })()`
 
 func TestImageCopiesLookAlikeInChromium(t *testing.T) {
-	full(t)
+	testlevel.RequireRelease(t)
 	requireProgram(t, "chromium")
 	m := picture.Landscape(480, 400, 1)
 	translucent := image.NewNRGBA(m.Rect)

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"edgecdn/cmd/origin/script"
+	"edgecdn/internal/testlevel"
 )
 
 // Tests with third-party clients, used in their typical ways.
@@ -84,7 +85,7 @@ func TestCurl(t *testing.T) {
 }
 
 func TestNghttp(t *testing.T) {
-	full(t)
+	testlevel.RequireRelease(t)
 	requireProgram(t, "nghttp")
 	n := startEdge(t, startOrigin(t))
 	file, body := bodyFile(t, 700_000)

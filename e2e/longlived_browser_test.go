@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/chromedp/chromedp"
+
+	"edgecdn/internal/testlevel"
 )
 
 // openEventSourcePage opens a page with two JavaScript helpers. listen(path, n) creates n EventSources.
@@ -73,7 +75,7 @@ func (b *browser) wantUnbufferedEvents(t *testing.T, o *longLivedOrigin) {
 }
 
 func TestLongLivedInBrowser(t *testing.T) {
-	full(t)
+	testlevel.RequireRelease(t)
 	for _, http3 := range []bool{false, true} {
 		t.Run(fmt.Sprint("http3=", http3), func(t *testing.T) {
 			o := startLongLivedOrigin(t, false)
@@ -120,7 +122,7 @@ func TestLongLivedInBrowser(t *testing.T) {
 
 // With the default limits, long-lived connections survive minutes without traffic.
 func TestLongLivedIdleForMinutes(t *testing.T) {
-	full(t)
+	testlevel.RequireRelease(t)
 	t.Parallel()
 	program := grpcInterop(t)
 	grpcCase := func(name string) func(*testing.T) {

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"edgecdn/internal/testlevel"
 )
 
 func TestGRPCStatuses(t *testing.T) {
@@ -104,7 +106,7 @@ func grpcInterop(t *testing.T) string {
 }
 
 func TestGRPCInterop(t *testing.T) {
-	full(t)
+	testlevel.RequireRelease(t)
 	program := grpcInterop(t)
 	for scheme, config := range map[string]longLivedConfig{"http": {}, "https": {origin: "insecure: true"}} {
 		server, address := startServerPrintingPort(t, program, "server", scheme)
@@ -124,7 +126,7 @@ func TestGRPCInterop(t *testing.T) {
 }
 
 func TestGRPCPython(t *testing.T) {
-	full(t)
+	testlevel.RequireRelease(t)
 	needPython(t, "grpc")
 	const script = "testdata/lasting/grpc_echo.py"
 	_, address := startServerPrintingPort(t, debianPython, script)

@@ -16,6 +16,8 @@ import (
 	"github.com/gobwas/ws"
 	"github.com/gobwas/ws/wsflate"
 	gorilla "github.com/gorilla/websocket"
+
+	"edgecdn/internal/testlevel"
 )
 
 func TestWebSocketsOverEachProtocol(t *testing.T) {
@@ -138,7 +140,7 @@ func outputOf(t *testing.T, program string, args ...string) string {
 // Each of four client libraries connects to each of four servers. A client checks its echoes and a
 // ping, and reports the subprotocol, cookie, close code and extensions.
 func TestWebSocketLibraries(t *testing.T) {
-	full(t)
+	testlevel.RequireRelease(t)
 	needPython(t, "websockets")
 	script := filepath.Join(npmProject(t, "ws"), "echo.mjs")
 	inGo := startLongLivedOrigin(t, false).Listener.Addr().String()

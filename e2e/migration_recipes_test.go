@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"edgecdn/internal/testlevel"
 )
 
 const recipeNode = `data: "{data}"
@@ -97,7 +99,7 @@ http {
 
 // Only the attacker is refused, even if a rule gives 4xx a TTL.
 func TestWAFBehindEdge(t *testing.T) {
-	full(t)
+	testlevel.RequireRelease(t)
 	waf, log := startWAF(t, startRecipeApplication(t))
 	n, _ := startConfigured(t, recipeNode+fmt.Sprintf(`origins: {web: {url: %q}}
 hosts: [{names: ["*"], origin: web, cache: {freshness: [{status: [200, 4xx], lifetime: 1h}]}}]`, waf))

@@ -12,12 +12,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"edgecdn/internal/testlevel"
 )
 
 // Chromium finds three nodes through their DNS, and reloads a Vite site while 50 versions are
 // published, through each node in turn. Pages and JavaScript chunks come from different nodes.
 func TestPublishUnderChromium(t *testing.T) {
-	full(t)
+	testlevel.RequireRelease(t)
 	requireProgram(t, "chromium")
 	const versions = 50
 	project := npmProject(t, "vite")

@@ -13,6 +13,8 @@ import (
 
 	"github.com/chromedp/cdproto/network"
 	"github.com/chromedp/chromedp"
+
+	"edgecdn/internal/testlevel"
 )
 
 // pullZoneNginx has a default site, and a site with a hotlink rule that sets a cookie for the CDN too.
@@ -232,7 +234,7 @@ func (z *pullZone) testHotlinks(t *testing.T) {
 }
 
 func (z *pullZone) testBrowser(t *testing.T) {
-	full(t)
+	testlevel.RequireRelease(t)
 	requireProgram(t, "chromium")
 	for _, outcome := range []string{"; fwd=", "; hit"} {
 		responses := z.visit(t)

@@ -18,6 +18,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"edgecdn/internal/testlevel"
 )
 
 // rangeSources are the top-level folders that startRangeSite serves. All have the same files.
@@ -117,7 +119,7 @@ func TestManyRanges(t *testing.T) {
 }
 
 func TestZsyncUpdatesAFile(t *testing.T) {
-	full(t)
+	testlevel.RequireRelease(t)
 	requireProgram(t, "zsync")
 	t.Parallel()
 	const changes = 60 // zsync requests 20 ranges at a time

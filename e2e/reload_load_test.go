@@ -15,6 +15,8 @@ import (
 	"testing"
 
 	"github.com/coder/websocket"
+
+	"edgecdn/internal/testlevel"
 )
 
 const versionedConfig = `server: {http: ["{http}"], https: ["{https}"], access_log: {format: "off"}, limits: {connections: 4VERSION}, h2c: true}
@@ -39,7 +41,7 @@ func TestReloadsUnderLoad(t *testing.T) {
 	}
 	defer conn.CloseNow()
 	reloads, pause := 20, "100ms"
-	if isFull(t) {
+	if testlevel.Full() {
 		reloads, pause = 100, "400ms"
 	}
 	const size = 2_000_000

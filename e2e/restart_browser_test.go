@@ -6,11 +6,13 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"testing"
+
+	"edgecdn/internal/testlevel"
 )
 
 // Chromium loads pages over HTTP/3 while an HTTP/3 download spans a restart.
 func TestRestartWithBrowser(t *testing.T) {
-	full(t)
+	testlevel.RequireRelease(t)
 	requireProgram(t, "chromium")
 	const half = 4 << 20
 	resume, mux := make(chan struct{}), http.NewServeMux()

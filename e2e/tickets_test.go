@@ -12,6 +12,8 @@ import (
 
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
+
+	"edgecdn/internal/testlevel"
 )
 
 // fullOrigin is an origin with one slot, which is taken until release, and a queue of one. The last node is its shield.
@@ -139,7 +141,7 @@ func testTickets(t *testing.T, o *fullOrigin) {
 }
 
 func TestTicketsInABrowserWithoutJavaScript(t *testing.T) {
-	full(t)
+	testlevel.RequireRelease(t)
 	requireProgram(t, "chromium")
 	ctx, o := startChromium(t, 3*time.Minute), startFullOrigin(t, "fra")
 	p := openPage(t, ctx, &viewCluster{nodes: []*node{o.nodes[0].node}})

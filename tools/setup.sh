@@ -21,16 +21,10 @@ gpg gpg the test of an apt repository
 gpg-agent gpg-agent the test of an apt repository
 systemd-analyze systemd tests of the systemd units'
 full_needs='gcc gcc the race detector
-promtool prometheus tests of the alert rules and dashboards
-/usr/lib/python3/dist-packages/grpc python3-grpcio tests with the gRPC of Python
-/usr/lib/python3/dist-packages/websockets python3-websockets tests with the WebSockets of Python
 sshd openssh-server tests with ssh
 apache2 apache2-bin tests with Apache as the origin
 rsync rsync the test of the routine tasks
-iptables iptables tests with a firewall
-/usr/lib/nginx/modules/ngx_http_modsecurity_module.so libnginx-mod-http-modsecurity the test of a WAF
-/usr/share/modsecurity-crs/rules modsecurity-crs the test of a WAF
-zsync zsync the test of updates with zsync'
+iptables iptables tests with a firewall'
 release_needs='dockerd docker.io tests of the images
 docker-compose docker-compose tests of the compose file
 busybox busybox-static tests of the images
@@ -50,7 +44,13 @@ java default-jre-headless the test with Tomcat as the origin
 qemu-aarch64 qemu-user the test of the arm64 binary
 dnf dnf the test of an RPM repository
 createrepo_c createrepo-c the test of an RPM repository
-rpm rpm tests of the packages'
+rpm rpm tests of the packages
+promtool prometheus tests of the alert rules and dashboards
+/usr/lib/python3/dist-packages/grpc python3-grpcio tests with the gRPC of Python
+/usr/lib/python3/dist-packages/websockets python3-websockets tests with the WebSockets of Python
+/usr/lib/nginx/modules/ngx_http_modsecurity_module.so libnginx-mod-http-modsecurity the test of a WAF
+/usr/share/modsecurity-crs/rules modsecurity-crs the test of a WAF
+zsync zsync the test of updates with zsync'
 kubernetes_needs='containerd containerd tests on Kubernetes
 runc runc tests on Kubernetes
 /usr/lib/cni/bridge containernetworking-plugins tests on Kubernetes
