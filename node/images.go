@@ -6,8 +6,6 @@ import (
 	"log/slog"
 	"time"
 
-	"edgecdn/admin"
-	"edgecdn/cache"
 	"edgecdn/cache/compress"
 	"edgecdn/cache/images"
 	"edgecdn/config"
@@ -17,7 +15,6 @@ import (
 )
 
 const (
-	imagesMetric = "edge_images_total"
 	// Jobs that end badly are a problem after imageProblemDelay, because an empty cache drops some, and visitors still
 	// get the originals. The trouble ends after imageProblemGap, which is longer than the pause after a failure.
 	imageProblemDelay = 10 * time.Minute
@@ -39,22 +36,4 @@ func (n *node) logImageWarnings(cfg *config.Config) {
 	if quota := machine.CPUQuota(); quota > 0 && quota < imageCoresMin {
 		n.log.Warn("configuration: cache.images delays requests if the CPU quota is under two cores", "quota", quota)
 	}
-}
-
-func (emit emitter) images(s *cache.ImageStats, cpu time.Duration) {
-	result := func(name string, count uint64) {
-		emit.counter(imagesMetric, "Jobs that convert an image, or get the copy from its owner.", count, admin.Label{Name: "result", Value: name})
-	}
-	result("converted", s.Converted.Load())
-	result("received", s.Received.Load())
-	result("no_gain", s.NoGain.Load())
-	result("unfit", s.Unfit.Load())
-	result("low_memory", s.LowMemory.Load())
-	result("failed", s.Failed.Load())
-	result("dropped", s.Dropped.Load())
-	emit(admin.Sample{
-		Name: "edge_images_cpu_seconds_total", Help: "CPU time of image workers.", Kind: admin.Counter,
-		Value: cpu.Seconds(),
-	})
-	emit.tagged(s)
 }

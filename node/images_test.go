@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"edgecdn/cache"
+	"edgecdn/node/metrics"
 )
 
 func TestImageTroubleIsShownAfterTenMinutes(t *testing.T) {
@@ -17,7 +18,7 @@ func TestImageTroubleIsShownAfterTenMinutes(t *testing.T) {
 		}
 		stats.Unfit.Add(1)
 		now := start.Add(time.Duration(minute) * time.Minute)
-		problems := monitor.problems(func(emit emitter) { emit.images(&stats, 0) }, now)
+		problems := monitor.problems(func(emit metrics.Emitter) { emit.Images(&stats, 0) }, now)
 		if want := minute >= 20 && minute <= 33; (len(problems) > 0) != want {
 			t.Errorf("minute %d: got %v, want a problem: %t", minute, problems, want)
 		}

@@ -13,6 +13,7 @@ import (
 	"edgecdn/admin/view"
 	"edgecdn/cache/store"
 	"edgecdn/config"
+	"edgecdn/node/metrics"
 	"edgecdn/server/gate"
 )
 
@@ -83,9 +84,9 @@ func TestLimitIsShownWhileItIsReached(t *testing.T) {
 		want   string
 	}{{0, 0, ""}, {10, 1, "1 time"}, {60, 5, "5 times"}, {120, 5, "5 times"}, {121, 5, ""}, {200, 7, "2 times"}, {210, 3, "3 times"}} {
 		got := ""
-		for _, p := range w.problems(func(emit emitter) {
-			emit.counter("edge_origin_lasting_refused_total", "", step.total, admin.Label{Name: "origin", Value: "web"})
-			emit.counter("edge_origin_refused_total", "", step.total, admin.Label{Name: "origin", Value: "queue_full"}, admin.Label{Name: "reason", Value: "unavailable"})
+		for _, p := range w.problems(func(emit metrics.Emitter) {
+			emit.Counter("edge_origin_lasting_refused_total", "", step.total, admin.Label{Name: "origin", Value: "web"})
+			emit.Counter("edge_origin_refused_total", "", step.total, admin.Label{Name: "origin", Value: "queue_full"}, admin.Label{Name: "reason", Value: "unavailable"})
 		}, start.Add(time.Duration(step.second)*time.Second)) {
 			got += strings.TrimSuffix(p.Detail, "; raise origins.web.lasting")
 		}
@@ -101,7 +102,7 @@ func TestReserveIsShownBeforeAnybodyIsRefused(t *testing.T) {
 	var w limitMonitor
 	start := time.Now()
 	for _, after := range []time.Duration{0, limitFadeDelay} {
-		all := w.problems(func(emit emitter) { emit.tagged(&stats) }, start.Add(after))
+		all := w.problems(func(emit metrics.Emitter) { emit.Tagged(&stats) }, start.Add(after))
 		if len(all) != 1 || all[0].What != "requests run in the reserve: memory is low" || all[0].Fading != (after > 0) {
 			t.Errorf("after %v: got %+v, want one warning of the reserve, which fades", after, all)
 		}
@@ -112,7 +113,7 @@ func TestRefusalForAShareIsNotShownAsLowMemory(t *testing.T) {
 	var stats gate.Stats
 	var w limitMonitor
 	shown := func() (lines []string) {
-		for _, p := range w.problems(func(emit emitter) { emit.server(&stats) }, time.Now()) {
+		for _, p := range w.problems(func(emit metrics.Emitter) { emit.Server(&stats) }, time.Now()) {
 			count, _, _ := strings.Cut(p.Detail, ";")
 			lines = append(lines, p.What+", "+count)
 		}
@@ -134,8 +135,8 @@ func TestDamageIsShownForAnHour(t *testing.T) {
 	var w limitMonitor
 	start := time.Now()
 	for _, step := range []struct{ minute, want int }{{0, 3}, {60, 3}, {61, 0}} {
-		all := w.problems(func(emit emitter) {
-			emit.directory(&store.DirectoryStats{Path: "/d", SegmentsLost: 1, ChecksumErrors: 2, Emptied: 1})
+		all := w.problems(func(emit metrics.Emitter) {
+			emit.Directory(&store.DirectoryStats{Path: "/d", SegmentsLost: 1, ChecksumErrors: 2, Emptied: 1})
 		}, start.Add(time.Duration(step.minute)*time.Minute))
 		if len(all) != step.want || slices.ContainsFunc(all, func(p view.Problem) bool { return !strings.Contains(p.What, " /d ") }) {
 			t.Errorf("minute %d: %+v", step.minute, all)
@@ -160,7 +161,7 @@ func TestRefusalsFadeAndDamageDoesNot(t *testing.T) {
 		start := time.Now()
 		for _, second := range []int{0, 9, 10, 20} {
 			total := float64(1 + second/20) // it grows again at the last step
-			samples := func(emit emitter) { emit(admin.Sample{Name: metric, Value: total}) }
+			samples := func(emit metrics.Emitter) { emit(admin.Sample{Name: metric, Value: total}) }
 			got := monitor.problems(samples, start.Add(time.Duration(second)*time.Second))
 			if want := fades && second == 10; len(got) != 1 || got[0].Fading != want {
 				t.Errorf("%s after %d s: got %+v, want one problem with Fading %v", metric, second, got, want)

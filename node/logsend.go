@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"time"
 
-	"edgecdn/admin"
 	"edgecdn/admin/view"
 	"edgecdn/config"
 	"edgecdn/server/logsend"
@@ -59,10 +58,4 @@ func logDeliveryProblems(destinations []logsend.State, now time.Time) (all []vie
 		}
 	}
 	return all
-}
-
-func (emit emitter) logDestinations(destinations []logsend.State) {
-	for _, d := range destinations {
-		emit.tagged(d.Stats, admin.Label{Name: "origin", Value: d.Origin})
-	}
 }

@@ -107,3 +107,25 @@ edge_b_new_total{z="1",k="2"} 0
 		t.Errorf("(-want +got):\n%s", diff)
 	}
 }
+
+// Prometheus misses the increase with which a series appears.
+func TestAlertsOnOneEventUseSeriesThatStartAtZero(t *testing.T) {
+	alerts, err := os.ReadFile("../deploy/prometheus/alerts.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	reference, err := os.ReadFile(metricsReference)
+	if err != nil {
+		t.Fatal(err)
+	}
+	counters := regexp.MustCompile(`(?:increase|rate)\((edge_\w+)`).FindAllStringSubmatch(string(alerts), -1)
+	if len(counters) == 0 {
+		t.Fatal("found no counters in the alerts, want some")
+	}
+	for _, m := range counters {
+		row := string(regexp.MustCompile("(?m)^\\| `" + m[1] + "(\\{.*?\\})?`").Find(reference))
+		if row == "" || regexp.MustCompile(`[{, ](origin|host)[,}]`).MatchString(row) {
+			t.Errorf("an alert counts %s, whose row is %q, want a metric without the labels origin and host", m[1], row)
+		}
+	}
+}

@@ -33,6 +33,7 @@ import (
 	"edgecdn/config"
 	"edgecdn/dnsgeo"
 	"edgecdn/internal/unit"
+	"edgecdn/node/metrics"
 	"edgecdn/origin"
 	"edgecdn/origin/pool"
 	"edgecdn/origin/proxy"
@@ -250,37 +251,39 @@ func TestEveryCounterIsExported(t *testing.T) {
 	}
 	for _, counted := range []struct {
 		stats any
-		emit  func(emitter, any)
+		emit  func(metrics.Emitter, any)
 	}{
-		{new(gate.Stats), func(e emitter, s any) { emitServerWithoutSums(e, s.(*gate.Stats)) }},
-		{new(history.Stats), func(e emitter, s any) { e.tagged(s) }},
-		{new(measure.Stats), func(e emitter, s any) { e.tagged(s) }},
-		{new(prefetch.Stats), func(e emitter, s any) { e.tagged(s) }},
-		{new(notify.Stats), func(e emitter, s any) { e.tagged(s) }},
-		{new(logsend.Stats), func(e emitter, s any) { e.logDestinations([]logsend.State{{Stats: s.(*logsend.Stats)}}) }},
-		{new(access.Stats), func(e emitter, s any) { e.access(s.(*access.Stats)) }},
-		{new(route.Stats), func(e emitter, s any) { e.routes(s.(*route.Stats)) }},
-		{new(h1.Stats), func(e emitter, s any) { e.h1(s.(*h1.Stats)) }},
-		{new(h2.Stats), func(e emitter, s any) { e.h2(s.(*h2.Stats)) }},
-		{new(h3.Stats), func(e emitter, s any) { e.h3(s.(*h3.Stats)) }},
-		{new(congestion.Stats), func(e emitter, s any) { e.congestion(s.(*congestion.Stats)) }},
-		{new(server.TLSStats), func(e emitter, s any) { e.tagged(s) }},
-		{new(certs.Stats), func(e emitter, s any) { e.tagged(s) }},
-		{new(cache.Stats), func(e emitter, s any) { e.cache(s.(*cache.Stats), new(proxy.Stats), new(purged.Stats)) }},
-		{new(cache.ImageStats), func(e emitter, s any) { e.images(s.(*cache.ImageStats), 0) }},
-		{new(proxy.Stats), func(e emitter, s any) { e.cache(new(cache.Stats), s.(*proxy.Stats), new(purged.Stats)) }},
-		{new(purged.Stats), func(e emitter, s any) { e.cache(new(cache.Stats), new(proxy.Stats), s.(*purged.Stats)) }},
-		{new(origin.Stats), func(e emitter, s any) { e.origin("o", s.(*origin.Stats)) }},
-		{new(pool.Stats), func(e emitter, s any) { e.pool("o", pool.State{Tickets: true}, s.(*pool.Stats)) }},
-		{new(stream.Stats), func(e emitter, s any) { e.stream(&stream.State{Stats: s.(*stream.Stats), PoolStats: new(pool.Stats)}) }},
-		{new(purge.Stats), func(e emitter, s any) { e.purges(s.(*purge.Stats), newPurgeReplicator(t)) }},
-		{new(dnsgeo.Stats), func(e emitter, s any) { e.dns(s.(*dnsgeo.Stats), 0) }},
-		{new(cluster.Stats), func(e emitter, s any) { e.cluster(nil, s.(*cluster.Stats)) }},
-		{new(peer.Stats), func(e emitter, s any) { e.peers(s.(*peer.Stats)) }},
-		{new(admin.Stats), func(e emitter, s any) { e.admin(s.(*admin.Stats)) }},
-		{&store.Stats{Disk: store.DiskStats{Directories: make([]store.DirectoryStats, 1)}}, func(e emitter, s any) {
-			e.store(*s.(*store.Stats))
-			e.disk(s.(*store.Stats).Disk)
+		{new(gate.Stats), func(e metrics.Emitter, s any) { emitServerWithoutSums(e, s.(*gate.Stats)) }},
+		{new(history.Stats), func(e metrics.Emitter, s any) { e.Tagged(s) }},
+		{new(measure.Stats), func(e metrics.Emitter, s any) { e.Tagged(s) }},
+		{new(prefetch.Stats), func(e metrics.Emitter, s any) { e.Tagged(s) }},
+		{new(notify.Stats), func(e metrics.Emitter, s any) { e.Tagged(s) }},
+		{new(logsend.Stats), func(e metrics.Emitter, s any) { e.LogDestinations([]logsend.State{{Stats: s.(*logsend.Stats)}}) }},
+		{new(access.Stats), func(e metrics.Emitter, s any) { e.Access(s.(*access.Stats)) }},
+		{new(route.Stats), func(e metrics.Emitter, s any) { e.Routes(s.(*route.Stats)) }},
+		{new(h1.Stats), func(e metrics.Emitter, s any) { e.H1(s.(*h1.Stats)) }},
+		{new(h2.Stats), func(e metrics.Emitter, s any) { e.H2(s.(*h2.Stats)) }},
+		{new(h3.Stats), func(e metrics.Emitter, s any) { e.H3(s.(*h3.Stats)) }},
+		{new(congestion.Stats), func(e metrics.Emitter, s any) { e.Congestion(s.(*congestion.Stats)) }},
+		{new(server.TLSStats), func(e metrics.Emitter, s any) { e.Tagged(s) }},
+		{new(certs.Stats), func(e metrics.Emitter, s any) { e.Tagged(s) }},
+		{new(cache.Stats), func(e metrics.Emitter, s any) { e.Cache(s.(*cache.Stats), new(proxy.Stats), new(purged.Stats)) }},
+		{new(cache.ImageStats), func(e metrics.Emitter, s any) { e.Images(s.(*cache.ImageStats), 0) }},
+		{new(proxy.Stats), func(e metrics.Emitter, s any) { e.Cache(new(cache.Stats), s.(*proxy.Stats), new(purged.Stats)) }},
+		{new(purged.Stats), func(e metrics.Emitter, s any) { e.Cache(new(cache.Stats), new(proxy.Stats), s.(*purged.Stats)) }},
+		{new(origin.Stats), func(e metrics.Emitter, s any) { e.Origin("o", s.(*origin.Stats)) }},
+		{new(pool.Stats), func(e metrics.Emitter, s any) { e.Pool("o", pool.State{Tickets: true}, s.(*pool.Stats)) }},
+		{new(stream.Stats), func(e metrics.Emitter, s any) {
+			e.Stream(&stream.State{Stats: s.(*stream.Stats), PoolStats: new(pool.Stats)})
+		}},
+		{new(purge.Stats), func(e metrics.Emitter, s any) { e.Purges(s.(*purge.Stats), newPurgeReplicator(t)) }},
+		{new(dnsgeo.Stats), func(e metrics.Emitter, s any) { e.DNS(s.(*dnsgeo.Stats), 0) }},
+		{new(cluster.Stats), func(e metrics.Emitter, s any) { e.Cluster(nil, s.(*cluster.Stats)) }},
+		{new(peer.Stats), func(e metrics.Emitter, s any) { e.Peers(s.(*peer.Stats)) }},
+		{new(admin.Stats), func(e metrics.Emitter, s any) { e.Admin(s.(*admin.Stats)) }},
+		{&store.Stats{Disk: store.DiskStats{Directories: make([]store.DirectoryStats, 1)}}, func(e metrics.Emitter, s any) {
+			e.Store(*s.(*store.Stats))
+			e.Disk(s.(*store.Stats).Disk)
 		}},
 	} {
 		want = map[float64]string{}
@@ -296,13 +299,13 @@ func TestEveryCounterIsExported(t *testing.T) {
 }
 
 // emitServerWithoutSums takes the refusals for a share out of the one sample that adds them to another counter.
-func emitServerWithoutSums(emit emitter, stats *gate.Stats) {
-	emitter(func(s admin.Sample) {
+func emitServerWithoutSums(emit metrics.Emitter, stats *gate.Stats) {
+	metrics.Emitter(func(s admin.Sample) {
 		if s.Name == "edge_requests_refused_total" && s.Labels[0].Value == "memory" {
 			s.Value -= float64(stats.MemoryShares.Refused.Load())
 		}
 		emit(s)
-	}).server(stats)
+	}).Server(stats)
 }
 
 // newPurgeReplicator returns the purge.Replicator of a node without a cluster.

@@ -9,6 +9,7 @@ import (
 
 	"edgecdn/admin"
 	"edgecdn/cluster"
+	"edgecdn/node/metrics"
 )
 
 func TestNodeAtItsHandshakeRateSaysThatItIsOverloaded(t *testing.T) {
@@ -47,8 +48,8 @@ func TestNodeAtItsHandshakeRateSaysThatItIsOverloaded(t *testing.T) {
 
 func TestRefusedHandshakesAreExplained(t *testing.T) {
 	var monitor limitMonitor
-	got := monitor.problems(func(emit emitter) {
-		emit.counter("edge_connections_refused_total", "", 5000, admin.Label{Name: "limit", Value: "handshake_rate"})
+	got := monitor.problems(func(emit metrics.Emitter) {
+		emit.Counter("edge_connections_refused_total", "", 5000, admin.Label{Name: "limit", Value: "handshake_rate"})
 	}, time.Now())
 	if len(got) != 1 || !strings.Contains(got[0].Detail, "each QUIC packet") || !strings.Contains(got[0].Detail, "only if the uplink has room") {
 		t.Errorf("got %+v, want a count of packets, and advice that considers the uplink", got)

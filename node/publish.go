@@ -145,24 +145,3 @@ func siteHeadFromFact(f cluster.Fact) (h publish.Head) {
 	}
 	return h
 }
-
-func (emit emitter) sites(sites *publish.Sites) {
-	var versions, missing float64
-	for _, site := range sites.Published() {
-		st := site.Status()
-		versions, missing = versions+float64(len(st.Versions)), missing+float64(st.MissingFiles)
-	}
-	s := sites.Stats()
-	emit.gauge("edge_publish_versions", "Stored versions of all sites.", versions)
-	emit.gauge("edge_publish_missing_files", "Files not yet on this node.", missing)
-	emit.counter("edge_publish_damaged_files_total", "Missing or corrupt files.", s.Damaged.Load()+sites.PreviewStats().Damaged.Load())
-	emit.counter("edge_publish_read_errors_total", "Failed reads of stored files, which are kept.", s.ReadErrors.Load()+sites.PreviewStats().ReadErrors.Load())
-	emit.counter("edge_publish_files_refused_total", "Files not opened, near the open file limit.", s.FilesRefused.Load()+sites.PreviewStats().FilesRefused.Load())
-	emit.counter("edge_publish_rules_evicted_total", "Parsed _headers and _redirects dropped from memory (limit reached).", s.RulesEvicted.Load()+sites.PreviewStats().RulesEvicted.Load())
-	emit.gauge("edge_publish_previews", "Active previews.", float64(len(sites.Previews())))
-	emit.gauge("edge_publish_preview_bytes", "Disk space counted against publish.previews.bytes.", float64(sites.PreviewStats().Bytes.Load()))
-	emit.counter("edge_publish_previews_expired_total", "Previews deleted after publish.previews.ttl.", sites.PreviewStats().Expired.Load())
-	emit.shareRefusals(sharedPublishBytes, s.OverShare.Load())
-	emit.shareRefusals(sharedPreviews, sites.PreviewStats().OverShare.Load())
-	emit.tagged(s)
-}

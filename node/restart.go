@@ -209,8 +209,3 @@ func (n *node) postInvalidation(v cache.Invalidation) {
 		n.log.Warn("restart: cannot pass an invalidation to the new process, which may serve an outdated response", "err", err)
 	}
 }
-
-func (emit emitter) restarts(r *restartState) {
-	emit.counter("edge_restart_failures_total", "Restarts that failed or were refused while this process kept serving.", r.failures.Load())
-	emit.gauge("edge_restart_draining_processes", "Old processes that are still finishing requests.", float64(r.predecessor.DrainingCount()))
-}

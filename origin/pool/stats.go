@@ -129,3 +129,14 @@ func errorText(err error) string {
 	}
 	return fmt.Sprintf("%.200s", err)
 }
+
+// Health returns "up", "down" or "unprobed".
+func (e *EndpointState) Health() string {
+	switch {
+	case !e.Probed:
+		return "unprobed"
+	case e.Up:
+		return "up"
+	}
+	return "down"
+}

@@ -1,6 +1,6 @@
-package node
+package metrics
 
-// metrics_sparse.go keeps the scrape of a node with many sites short.
+// sparse.go keeps the scrape of a node with many sites short.
 
 import (
 	"slices"
@@ -13,15 +13,15 @@ import (
 // lets Prometheus see their first increase.
 const denseSitesMax = 100
 
-// sparseSeries omits the series of origins and hosts that have never been above zero. The zero value is
+// SparseSeries omits the series of origins and hosts that have never been above zero. The zero value is
 // ready.
-type sparseSeries struct {
+type SparseSeries struct {
 	mu         sync.Mutex
 	usedGauges map[string]bool // those of the last scrape that have been above zero
 }
 
-// filter passes one scrape's samples to emit. With few sites, it omits none.
-func (f *sparseSeries) filter(sites int, samples func(emitter), emit emitter) {
+// Filter passes one scrape's samples to emit. With few sites, it omits none.
+func (f *SparseSeries) Filter(sites int, samples func(Emitter), emit Emitter) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	usedGauges := make(map[string]bool, len(f.usedGauges))

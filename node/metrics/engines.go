@@ -1,6 +1,6 @@
-package node
+package metrics
 
-// metrics_engines.go has the metrics that are specific to HTTP/1.1, HTTP/2 and HTTP/3.
+// engines.go has the metrics that are specific to HTTP/1.1, HTTP/2 and HTTP/3.
 
 import (
 	"sync/atomic"
@@ -18,14 +18,14 @@ type eventCount struct {
 	count *atomic.Uint64
 }
 
-func (emit emitter) events(protocol string, counts []eventCount) {
+func (emit Emitter) events(protocol string, counts []eventCount) {
 	for _, c := range counts {
-		emit.counter("edge_protocol_events_total", "HTTP protocol events, such as timeouts and floods.", c.count.Load(),
+		emit.Counter("edge_protocol_events_total", "HTTP protocol events, such as timeouts and floods.", c.count.Load(),
 			admin.Label{Name: "protocol", Value: protocol}, admin.Label{Name: "event", Value: c.event})
 	}
 }
 
-func (emit emitter) h1(s *h1.Stats) {
+func (emit Emitter) H1(s *h1.Stats) {
 	emit.events("h1", []eventCount{
 		{"pipelined", &s.Pipelined}, {"line_too_long", &s.LinesTooLong}, {"header_timeout", &s.HeaderTimeouts},
 		{"idle_timeout", &s.IdleTimeouts}, {"connection_requests", &s.Spent}, {"min_rate", &s.TooSlow},
@@ -33,10 +33,10 @@ func (emit emitter) h1(s *h1.Stats) {
 		{"expectation_failed", &s.ExpectationsFailed}, {"tls_in_clear", &s.TLSInClear}, {"client_gone", &s.ClientsGone},
 		{"idle_crowded", &s.IdleCrowded},
 	})
-	emit.tagged(s)
+	emit.Tagged(s)
 }
 
-func (emit emitter) h2(s *h2.Stats) {
+func (emit Emitter) H2(s *h2.Stats) {
 	emit.events("h2", []eventCount{
 		{"connection_error", &s.ConnectionErrors}, {"stream_error", &s.StreamErrors}, {"malformed", &s.Malformed},
 		{"refused", &s.Refused}, {"parked", &s.Parked}, {"stalled", &s.Stalled}, {"min_rate", &s.TooSlow}, {"idle_timeout", &s.Idle},
@@ -48,7 +48,7 @@ func (emit emitter) h2(s *h2.Stats) {
 	}
 }
 
-func (emit emitter) h3(s *h3.Stats) {
+func (emit Emitter) H3(s *h3.Stats) {
 	emit.events("h3", []eventCount{
 		{"connection_error", &s.ConnectionErrors}, {"stream_error", &s.StreamErrors}, {"flood", &s.Floods},
 		{"header_timeout", &s.HeaderTimeouts}, {"idle_timeout", &s.IdleClosed}, {"connection_requests", &s.RequestsMax},
@@ -59,9 +59,9 @@ func (emit emitter) h3(s *h3.Stats) {
 	})
 }
 
-func (emit emitter) congestion(s *congestion.Stats) {
+func (emit Emitter) Congestion(s *congestion.Stats) {
 	const name, help = "edge_quic_connections_total", "QUIC connections by congestion controller."
-	emit.counter(name, help, s.BBR.Load(), admin.Label{Name: "controller", Value: "bbr"})
-	emit.counter(name, help, s.Reno.Load(), admin.Label{Name: "controller", Value: "reno"})
-	emit.counter(name, help, s.Fallback.Load(), admin.Label{Name: "controller", Value: "reno_fallback"})
+	emit.Counter(name, help, s.BBR.Load(), admin.Label{Name: "controller", Value: "bbr"})
+	emit.Counter(name, help, s.Reno.Load(), admin.Label{Name: "controller", Value: "reno"})
+	emit.Counter(name, help, s.Fallback.Load(), admin.Label{Name: "controller", Value: "reno_fallback"})
 }
