@@ -172,3 +172,11 @@ func (n *node) dnsAddresses() []string {
 	slices.SortFunc(all, strings.Compare)
 	return slices.Compact(all)
 }
+
+// txtRecordsForAdmin implements admin.Sources.TXTRecords.
+func (n *node) txtRecordsForAdmin() admin.TXTStore {
+	if n.state.currentPhase() == phaseStarting || n.dns == nil && n.cluster == nil {
+		return nil
+	}
+	return &n.txtRecords
+}

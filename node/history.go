@@ -19,7 +19,7 @@ func (n *node) openHistory(cfg *config.Config) {
 		Dial:    func(ctx context.Context, node, alpn string) (net.Conn, error) { return n.cluster.Dial(ctx, node, alpn) },
 	})
 	start := "start of version " + n.version
-	if !n.dataDir.crashNoticedAt.IsZero() {
+	if !n.dataDir.CrashNoticedAt.IsZero() {
 		start += " after a crash"
 	}
 	n.history.AddEvent(history.Start, start, "") // it is written only if the start succeeds

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"edgecdn/config"
+	"edgecdn/node/datadir"
 	"edgecdn/request/route"
 )
 
@@ -191,7 +192,7 @@ func TestLostKeyRulesInvalidateCache(t *testing.T) {
 	r := newKeyRulesNode(t)
 	r.start(keyWithoutUTM)
 	r.get("/a")
-	file := filepath.Join(r.dataDir, keyRulesFile)
+	file := filepath.Join(r.dataDir, datadir.KeyRulesFile)
 	for _, text := range []string{"", "{", `{"version":1`} {
 		r.stop()
 		if err := os.Remove(file); err != nil {
@@ -226,7 +227,7 @@ func TestFlippedBitInKeyRules(t *testing.T) {
 	r := newKeyRulesNode(t)
 	r.start(keyWithoutUTM)
 	r.stop()
-	file, hosts := filepath.Join(r.dataDir, keyRulesFile), r.write(keyWithoutUTM).Hosts
+	file, hosts := filepath.Join(r.dataDir, datadir.KeyRulesFile), r.write(keyWithoutUTM).Hosts
 	intact, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
@@ -235,11 +236,11 @@ func TestFlippedBitInKeyRules(t *testing.T) {
 		if err := os.WriteFile(file, text, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		k, err := openKeyRules(r.dataDir, r.n.purges, hosts, 1)
+		k, err := datadir.OpenKeyRules(r.dataDir, r.n.purges, hosts, 1)
 		if err != nil {
 			t.Fatalf("%s: %v, want a start", text, err)
 		}
-		return k.rules
+		return k.Rules()
 	}
 	want := load(intact)
 	if want == nil {
@@ -273,10 +274,10 @@ func TestLegacyKeyRules(t *testing.T) {
 		r.get("/b?id=1")
 		log := r.n.purges.Incarnation()
 		r.stop()
-		if err := os.Remove(filepath.Join(r.dataDir, keyRulesFile)); err != nil {
+		if err := os.Remove(filepath.Join(r.dataDir, datadir.KeyRulesFile)); err != nil {
 			t.Fatal(err)
 		}
-		legacy := filepath.Join(r.dataDir, legacyKeyRulesFile)
+		legacy := filepath.Join(r.dataDir, datadir.LegacyKeyRulesFile)
 		if err := os.WriteFile(legacy, fmt.Appendf(nil, `{"version":1,"log":"%s","rules":[%s]}`, log, tt.rules), 0o600); err != nil {
 			t.Fatal(err)
 		}

@@ -24,7 +24,7 @@ func (n *node) openSites(cfg *config.Config) (err error) {
 		ReadinessChanged: n.announcePhase, AwaitPredecessors: n.awaitPredecessors,
 	}
 	self.Writes = &n.dataWrites
-	self.PreviousHosts = n.keyRules.previousHosts
+	self.PreviousHosts = n.keyRules.PreviousHosts
 	self.Draining = func() bool { return n.state.phaseName() == phaseDraining.String() }
 	if n.cluster != nil {
 		self.Cluster = siteCluster{n.cluster}

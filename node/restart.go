@@ -63,7 +63,7 @@ func (n *node) handleRestarts(ctx context.Context, commands *restartSocket) erro
 		reply := func(RestartResult, error) {}
 		select {
 		case <-ctx.Done():
-			n.dataDir.recordStop() // before the drain, which a second signal may cut short
+			n.dataDir.RecordStop() // before the drain, which a second signal may cut short
 			return nil
 		case <-n.restarts.signals:
 		case reply = <-commands.requests:
@@ -159,7 +159,7 @@ func (n *node) applyUnlessReplaced(next *config.Config) error {
 // handOver stops accepting connections, writing to the data directory and taking part in the
 // cluster. Steps that may be slow come first, while clients are still accepted.
 func (n *node) handOver(drainExtension context.Context, next handover.Identity) (state handover.State) {
-	defer n.dataDir.handOver()
+	defer n.dataDir.HandOver()
 	n.tasks.logs.stop() // it lets a delivery finish
 	n.admin.HandOver()
 	n.tasks.admin.stop()

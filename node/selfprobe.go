@@ -23,6 +23,7 @@ import (
 	"edgecdn/cluster"
 	"edgecdn/config"
 	"edgecdn/internal/listen"
+	"edgecdn/node/datadir"
 	"edgecdn/request/route"
 	"edgecdn/server"
 	"edgecdn/server/gate"
@@ -98,7 +99,7 @@ func (p selfProber) probeListeners(ctx context.Context) (probes []cluster.Probe)
 		if path, ok := strings.CutPrefix(address, "unix:"); ok {
 			network, address = "unix", path
 		}
-		probes = append(probes, cluster.Probe{Name: name, OK: p.acceptsConnection(ctx, network, dialAddress(address))})
+		probes = append(probes, cluster.Probe{Name: name, OK: p.acceptsConnection(ctx, network, datadir.DialAddress(address))})
 		if i >= len(http) && network == "tcp" && *cfg.Server.HTTP3 {
 			probes = append(probes, p.probeH3Listener(ctx, address, probeServerName(cfg.Hosts)))
 		}
@@ -110,7 +111,7 @@ func (p selfProber) probeListeners(ctx context.Context) (probes []cluster.Probe)
 // refusals, so only its counters tell them from a broken listener.
 func (p selfProber) probeH3Listener(ctx context.Context, address, serverName string) cluster.Probe {
 	refusals := p.overloadRefusals()
-	err := probeH3(ctx, dialAddress(address), serverName, p.server.SelfProbeAgent())
+	err := probeH3(ctx, datadir.DialAddress(address), serverName, p.server.SelfProbeAgent())
 	probe := cluster.Probe{Name: "h3 " + address, OK: err == nil}
 	if probe.OK {
 		return probe

@@ -18,6 +18,7 @@ import (
 	"edgecdn/admin"
 	"edgecdn/config"
 	"edgecdn/internal/handover"
+	"edgecdn/node/datadir"
 	"edgecdn/node/memory"
 )
 
@@ -30,8 +31,8 @@ func (n *node) serve(ctx context.Context, cfg *config.Config, file string, hangu
 	if n.dataDir, err = n.acquireDataDir(ctx, cfg); err != nil {
 		return err
 	}
-	defer n.dataDir.release()
-	n.restarts.sockets.Track(lockHandoverKey, n.dataDir.lock)
+	defer n.dataDir.Release()
+	n.restarts.sockets.Track(datadir.LockHandoverKey, n.dataDir.LockFile)
 	if n.restarts.mailbox, err = handover.OpenMailbox(&n.restarts.sockets); err != nil {
 		return err
 	}
@@ -97,7 +98,7 @@ func (n *node) run(ctx context.Context, cfg *config.Config, hangups <-chan os.Si
 	n.proxy.Close()
 	n.cache.Close() // ends the fills that have no client left
 	n.images.Close()
-	if !n.dataDir.shared {
+	if !n.dataDir.Shared {
 		n.stopPredecessors()
 		n.sendLastLogs()
 		n.warnOfUnreplicatedSites(t.ctx)
@@ -112,7 +113,7 @@ func (n *node) beginServing(hangups <-chan os.Signal) *restartSocket {
 	if n.restarts.predecessor != nil { // a start has already done this
 		n.recordAdminAddr()
 	}
-	_ = n.dataDir.allocatePurgeHead() // a restart checks again
+	_ = n.dataDir.AllocatePurgeHead() // a restart checks again
 	n.state.setPhase(phaseServing)
 	n.announcePhase()
 	n.tasks.dns.start(n.runDNS)
@@ -128,7 +129,7 @@ func (n *node) beginServing(hangups <-chan os.Signal) *restartSocket {
 
 // recordAdminAddr lets commands find the node through its data directory. A full disk must not prevent serving.
 func (n *node) recordAdminAddr() {
-	if err := n.dataDir.writeAdminAddr(n.admin.Addr()); err != nil {
+	if err := n.dataDir.WriteAdminAddr(n.admin.Addr()); err != nil {
 		n.log.Warn("cannot write the admin address to the data directory: pass --admin to commands", "err", err)
 	}
 }
@@ -196,17 +197,17 @@ func exampleCommands(data string, http, https []string, admin string) string {
 		if strings.HasPrefix(addr, "unix:") {
 			continue
 		}
-		fmt.Fprintf(&b, "  edge get --repeat 2 http://%s/\n", dialAddress(addr))
+		fmt.Fprintf(&b, "  edge get --repeat 2 http://%s/\n", datadir.DialAddress(addr))
 	}
 	for _, addr := range https {
 		if strings.HasPrefix(addr, "unix:") {
 			continue
 		}
-		fmt.Fprintf(&b, "  edge get --repeat 2 --http3 --data %s https://%s/\n", data, dialAddress(addr))
+		fmt.Fprintf(&b, "  edge get --repeat 2 --http3 --data %s https://%s/\n", data, datadir.DialAddress(addr))
 	}
 	if admin != "" {
 		fmt.Fprintf(&b, "  edge status --data %s\n", data)
-		fmt.Fprintf(&b, "\nThe dashboard is at http://%s/. Sign in with the token in admin.token.\n", dialAddress(admin))
+		fmt.Fprintf(&b, "\nThe dashboard is at http://%s/. Sign in with the token in admin.token.\n", datadir.DialAddress(admin))
 	}
 	b.WriteString("\nPress Ctrl-C to stop.\n\n")
 	return b.String()

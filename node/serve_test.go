@@ -16,6 +16,7 @@ import (
 
 	"edgecdn/admin"
 	"edgecdn/config"
+	"edgecdn/node/datadir"
 )
 
 func TestHints(t *testing.T) {
@@ -176,14 +177,14 @@ func TestFailedStart(t *testing.T) {
 	if err := n.serve(context.Background(), cfg, "", nil); err == nil || !strings.Contains(err.Error(), taken.Listener.Addr().String()) {
 		t.Errorf("error %v, want one that names the address", err)
 	}
-	if _, err := os.Stat(filepath.Join(data, AddrFile)); err == nil {
+	if _, err := os.Stat(filepath.Join(data, datadir.AddrFile)); err == nil {
 		t.Error("the address of a node that never served was published")
 	}
-	again, err := lockDataDir(data)
+	again, err := datadir.Lock(data)
 	if err != nil {
 		t.Fatal(err)
 	}
-	again.release()
+	again.Release()
 }
 
 // A reload can change the store's sizes but not its directories. If it tries to, the whole

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"edgecdn/config"
+	"edgecdn/node/datadir"
 )
 
 func TestCommandsFindANodeThatIsStarting(t *testing.T) {
@@ -26,11 +27,11 @@ hosts: [{names: [a.test], origin: published}]`
 	}
 	n := &node{logLevel: new(slog.LevelVar), log: slog.New(slog.DiscardHandler), logWriter: newLogWriter(io.Discard)}
 	n.tasks = newTasks()
-	n.dataDir, err = lockDataDir(dir)
+	n.dataDir, err = datadir.Lock(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer n.dataDir.release()
+	defer n.dataDir.Release()
 	defer n.close()
 	defer n.tasks.stop()
 
@@ -38,8 +39,8 @@ hosts: [{names: [a.test], origin: published}]`
 	if n.start(cfg) == nil {
 		t.Fatal("the start has succeeded, want it to stop early")
 	}
-	got, err := os.ReadFile(filepath.Join(dir, AddrFile))
+	got, err := os.ReadFile(filepath.Join(dir, datadir.AddrFile))
 	if want := n.admin.Addr() + "\n"; string(got) != want {
-		t.Errorf("%s has %q (%v), want %q", AddrFile, got, err, want)
+		t.Errorf("%s has %q (%v), want %q", datadir.AddrFile, got, err, want)
 	}
 }

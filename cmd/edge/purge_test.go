@@ -20,7 +20,7 @@ import (
 	"edgecdn/admin"
 	"edgecdn/cache/purged"
 	"edgecdn/internal/textfiletest"
-	"edgecdn/node"
+	"edgecdn/node/datadir"
 	"edgecdn/purge"
 )
 
@@ -201,7 +201,7 @@ func TestPurgeCommandFails(t *testing.T) {
 		{"a pattern", purgeCmd{Targets: []string{"http://a/img/*"}}, "", nil, exitUsage, "purge the prefix a/img"},
 		{"not applied everywhere", purgeCmd{All: true, Wait: true, Timeout: 10 * time.Millisecond}, "", func(n *adminNode) { n.purges.neverConverges = true }, exitFailed, "not applied on every node within 10ms"},
 		{"a node that fails", purgeCmd{All: true}, "", func(n *adminNode) { n.purges.err = errors.New("broken") }, exitFailed, "see the node's log"},
-		{"no node", purgeCmd{All: true}, "", func(n *adminNode) { _ = os.Remove(filepath.Join(n.dataDir, node.AddrFile)) }, exitFailed, "no running node"},
+		{"no node", purgeCmd{All: true}, "", func(n *adminNode) { _ = os.Remove(filepath.Join(n.dataDir, datadir.AddrFile)) }, exitFailed, "no running node"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			n := startAdmin(t)

@@ -1,4 +1,4 @@
-package node
+package datadir
 
 import (
 	"os"
@@ -9,21 +9,21 @@ import (
 
 func TestDataDirectoryHasOneOwner(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "new", "data")
-	first, err := lockDataDir(dir)
+	first, err := Lock(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := first.writeAdminAddr("[::]:8081"); err != nil {
+	if err := first.WriteAdminAddr("[::]:8081"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := lockDataDir(dir); err == nil || !strings.Contains(err.Error(), dir) || !strings.Contains(err.Error(), "another edge") {
+	if _, err := Lock(dir); err == nil || !strings.Contains(err.Error(), dir) || !strings.Contains(err.Error(), "another edge") {
 		t.Errorf("a second owner: %v", err)
 	}
 	addr := filepath.Join(dir, AddrFile)
 	if b, err := os.ReadFile(addr); err != nil || string(b) != "127.0.0.1:8081\n" {
 		t.Errorf("address %q, %v", b, err)
 	}
-	first.release()
+	first.Release()
 	if _, err := os.Stat(addr); err == nil {
 		t.Error("the address outlives the node")
 	}
@@ -31,11 +31,11 @@ func TestDataDirectoryHasOneOwner(t *testing.T) {
 	if err := os.WriteFile(addr, []byte("127.0.0.1:1\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	second, err := lockDataDir(dir)
+	second, err := Lock(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer second.release()
+	defer second.Release()
 	if _, err := os.Stat(addr); err == nil {
 		t.Error("an old address is taken for the new one's")
 	}
@@ -46,7 +46,7 @@ func TestDialAddress(t *testing.T) {
 		"127.0.0.1:80": "127.0.0.1:80", "[::1]:80": "[::1]:80", "10.0.0.1:80": "10.0.0.1:80",
 		"0.0.0.0:80": "127.0.0.1:80", "[::]:80": "127.0.0.1:80",
 	} {
-		if got := dialAddress(addr); got != want {
+		if got := DialAddress(addr); got != want {
 			t.Errorf("%s: %s, want %s", addr, got, want)
 		}
 	}

@@ -1,6 +1,6 @@
-package node
-
-// data.go locks the data directory, so that only one node uses it at a time.
+// Package datadir locks the data directory, so that only one node uses it at a time, and keeps the node's own
+// small files there.
+package datadir
 
 import (
 	"errors"
@@ -26,20 +26,24 @@ const lockFile = "edge.lock"
 // listener.
 const AddrFile = "admin.addr"
 
-type dataDir struct {
-	dir    string
-	lock   *os.File
-	shared bool // another process of a restart has the lock too, and uses the directory
+// RestartSocketFile is the socket on which a running node accepts a restart.
+const RestartSocketFile = "restart.sock"
 
-	crashNoticedAt time.Time // zero if the last process was told to stop
+// Dir is a locked data directory.
+type Dir struct {
+	Path     string
+	LockFile *os.File
+	Shared   bool // another process of a restart has the lock too, and uses the directory
+
+	CrashNoticedAt time.Time // zero if the last process was told to stop
 }
 
-// lockHandoverKey is the key under which a restart passes the lock to the new process, so that no other
+// LockHandoverKey is the key under which a restart passes the lock to the new process, so that no other
 // process can take it in between.
-var lockHandoverKey = listen.Key{Owner: "lock"}
+var LockHandoverKey = listen.Key{Owner: "lock"}
 
-// lockDataDir creates the directory if necessary and locks it.
-func lockDataDir(dir string) (*dataDir, error) {
+// Lock creates the directory if necessary and locks it.
+func Lock(dir string) (*Dir, error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, dataDirError(err)
 	}
@@ -54,24 +58,24 @@ func lockDataDir(dir string) (*dataDir, error) {
 		}
 		return nil, fmt.Errorf("data directory %s: lock: %w", dir, err)
 	}
-	d := &dataDir{dir: dir, lock: lock}
-	if _, err := os.Lstat(filepath.Join(dir, restartSocketFile)); err == nil {
-		d.crashNoticedAt = time.Now()
+	d := &Dir{Path: dir, LockFile: lock}
+	if _, err := os.Lstat(filepath.Join(dir, RestartSocketFile)); err == nil {
+		d.CrashNoticedAt = time.Now()
 	}
 	d.removeRuntimeFiles() // left by a killed process
-	_ = d.checkOverwrite() // allocates the byte that later checks overwrite
+	_ = d.CheckOverwrite() // allocates the byte that later checks overwrite
 	return d, nil
 }
 
-// checkOverwrite fails if the disk refuses to overwrite a byte of the lock file, as a start must
+// CheckOverwrite fails if the disk refuses to overwrite a byte of the lock file, as a start must
 // do with the head of the purge log. A full disk allows that, unless it is copy-on-write.
-func (d *dataDir) checkOverwrite() error {
-	info, err := d.lock.Stat()
+func (d *Dir) CheckOverwrite() error {
+	info, err := d.LockFile.Stat()
 	if err != nil {
 		return dataDirError(err)
 	}
-	if _, err = d.lock.WriteAt([]byte{'\n'}, 0); err == nil {
-		err = d.lock.Sync()
+	if _, err = d.LockFile.WriteAt([]byte{'\n'}, 0); err == nil {
+		err = d.LockFile.Sync()
 	}
 	if err == nil || isDiskFull(err) && info.Size() == 0 { // an older release left the file empty, so this was no overwrite
 		return nil
@@ -79,9 +83,9 @@ func (d *dataDir) checkOverwrite() error {
 	return dataDirError(err)
 }
 
-// allocatePurgeHead fills the hole in the head of a new purge log, which the next start overwrites.
-func (d *dataDir) allocatePurgeHead() error {
-	head, err := os.OpenFile(filepath.Join(d.dir, "purge", "head"), os.O_WRONLY, 0)
+// AllocatePurgeHead fills the hole in the head of a new purge log, which the next start overwrites.
+func (d *Dir) AllocatePurgeHead() error {
+	head, err := os.OpenFile(filepath.Join(d.Path, "purge", "head"), os.O_WRONLY, 0)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {
@@ -96,14 +100,14 @@ func (d *dataDir) allocatePurgeHead() error {
 
 func isDiskFull(err error) bool { return errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) }
 
-// inheritDataDir takes over the predecessor's lock. It fails if that lock belongs to a directory other
+// Inherit takes over the predecessor's lock. It fails if that lock belongs to a directory other
 // than dir.
-func inheritDataDir(dir string, sockets *listen.Sockets) (*dataDir, error) {
-	if fd, ok := sockets.Take(lockHandoverKey); ok {
+func Inherit(dir string, sockets *listen.Sockets) (*Dir, error) {
+	if fd, ok := sockets.Take(LockHandoverKey); ok {
 		lock := os.NewFile(uintptr(fd), lockFile)
 		held, _ := lock.Stat()
 		if wanted, _ := os.Stat(filepath.Join(dir, lockFile)); os.SameFile(held, wanted) {
-			return &dataDir{dir: dir, lock: lock, shared: true}, nil
+			return &Dir{Path: dir, LockFile: lock, Shared: true}, nil
 		}
 	}
 	return nil, fmt.Errorf("data: %s is not the directory of the running node: stop and start it to make this change", dir)
@@ -116,45 +120,45 @@ func dataDirError(err error) error {
 	return fmt.Errorf("data directory: %w", err)
 }
 
-// writeAdminAddr writes the admin listener's address to AddrFile, where CLI commands find it.
-func (d *dataDir) writeAdminAddr(admin string) error {
+// WriteAdminAddr writes the admin listener's address to AddrFile, where CLI commands find it.
+func (d *Dir) WriteAdminAddr(admin string) error {
 	if admin == "" {
-		_ = os.Remove(filepath.Join(d.dir, AddrFile)) // the predecessor may have written it
+		_ = os.Remove(filepath.Join(d.Path, AddrFile)) // the predecessor may have written it
 		return nil
 	}
-	if err := durable.WriteFile(filepath.Join(d.dir, AddrFile), []byte(dialAddress(admin)+"\n"), 0o644); err != nil {
+	if err := durable.WriteFile(filepath.Join(d.Path, AddrFile), []byte(DialAddress(admin)+"\n"), 0o644); err != nil {
 		return fmt.Errorf("data directory: %w", err)
 	}
 	return nil
 }
 
 // removeRuntimeFiles removes AddrFile and the restart socket, if they exist.
-func (d *dataDir) removeRuntimeFiles() {
-	_ = os.Remove(filepath.Join(d.dir, AddrFile))
-	d.recordStop()
+func (d *Dir) removeRuntimeFiles() {
+	_ = os.Remove(filepath.Join(d.Path, AddrFile))
+	d.RecordStop()
 }
 
-// recordStop removes the restart socket, which the next start would take for the trace of a crash.
-func (d *dataDir) recordStop() { _ = os.Remove(filepath.Join(d.dir, restartSocketFile)) }
+// RecordStop removes the restart socket, which the next start would take for the trace of a crash.
+func (d *Dir) RecordStop() { _ = os.Remove(filepath.Join(d.Path, RestartSocketFile)) }
 
-// handOver leaves the directory to the new process, which shares the lock.
-func (d *dataDir) handOver() {
-	d.shared = true
-	_ = d.lock.Close() // nothing was written
+// HandOver leaves the directory to the new process, which shares the lock.
+func (d *Dir) HandOver() {
+	d.Shared = true
+	_ = d.LockFile.Close() // nothing was written
 }
 
-// release removes the runtime files and unlocks the directory, unless another process uses it.
-func (d *dataDir) release() {
-	if d.shared {
+// Release removes the runtime files and unlocks the directory, unless another process uses it.
+func (d *Dir) Release() {
+	if d.Shared {
 		return
 	}
 	d.removeRuntimeFiles()
-	_ = d.lock.Close() // releases the lock
+	_ = d.LockFile.Close() // releases the lock
 }
 
-// dialAddress returns an address for connecting to a listener: it replaces an unspecified IP with
+// DialAddress returns an address for connecting to a listener: it replaces an unspecified IP with
 // 127.0.0.1.
-func dialAddress(addr string) string {
+func DialAddress(addr string) string {
 	at, err := netip.ParseAddrPort(addr)
 	if err != nil || !at.Addr().IsUnspecified() {
 		return addr

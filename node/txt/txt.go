@@ -1,7 +1,6 @@
-package node
-
-// dns_txt.go manages temporary TXT records. In a cluster they are facts, so that every responder serves
+// Package txt manages temporary TXT records. In a cluster they are facts, so that every responder serves
 // them. Otherwise they are kept in this node's memory.
+package txt
 
 import (
 	"context"
@@ -21,15 +20,15 @@ import (
 )
 
 const (
-	txtSyncTimeout    = 30 * time.Second // limits the wait for a record to reach all nodes
-	txtJoinWait       = 10 * time.Second // limits the wait for this node to join the cluster
-	txtPollInterval   = 100 * time.Millisecond
+	syncTimeout       = 30 * time.Second // limits the wait for a record to reach all nodes
+	joinWait          = 10 * time.Second // limits the wait for this node to join the cluster
+	pollInterval      = 100 * time.Millisecond
 	challengeLifetime = 10 * time.Minute // a deleted record counts against cluster.FactsMax for this long
 )
 
-// txtRecords stores the temporary TXT records. Each record is a separate fact, so nodes that run ACME
+// Records stores the temporary TXT records. Each record is a separate fact, so nodes that run ACME
 // challenges for the same name concurrently do not overwrite each other's records.
-type txtRecords struct {
+type Records struct {
 	cluster *cluster.Cluster  // nil without a cluster
 	dns     *dnsgeo.Responder // nil if this node has none
 
@@ -37,12 +36,12 @@ type txtRecords struct {
 	updateMu sync.Mutex // acquired before mu
 
 	mu                sync.Mutex
-	standaloneRecords map[string]dnsgeo.TXTRecord // by txtKey; used only without a cluster
+	standaloneRecords map[string]dnsgeo.TXTRecord // by factKey; used only without a cluster
 }
 
-// open connects t to the cluster and the responder, either of which may be nil. It updates the responder
+// Open connects t to the cluster and the responder, either of which may be nil. It updates the responder
 // whenever the cluster's records change.
-func (t *txtRecords) open(c *cluster.Cluster, dns *dnsgeo.Responder) {
+func (t *Records) Open(c *cluster.Cluster, dns *dnsgeo.Responder) {
 	t.cluster = c
 	t.dns = dns
 	t.standaloneRecords = map[string]dnsgeo.TXTRecord{}
@@ -51,22 +50,14 @@ func (t *txtRecords) open(c *cluster.Cluster, dns *dnsgeo.Responder) {
 	}
 }
 
-// txtRecordsForAdmin implements admin.Sources.TXTRecords.
-func (n *node) txtRecordsForAdmin() admin.TXTStore {
-	if n.state.currentPhase() == phaseStarting || n.dns == nil && n.cluster == nil {
-		return nil
-	}
-	return &n.txtRecords
-}
-
-// txtKey returns the key of a record's fact.
-func txtKey(t *dnsgeo.TXTRecord) string {
+// factKey returns the key of a record's fact.
+func factKey(t *dnsgeo.TXTRecord) string {
 	sum := sha256.Sum256([]byte(t.Value))
 	return t.Name + " " + hex.EncodeToString(sum[:8])
 }
 
 // list returns all records, sorted by key.
-func (t *txtRecords) list() []dnsgeo.TXTRecord {
+func (t *Records) list() []dnsgeo.TXTRecord {
 	var all []dnsgeo.TXTRecord
 	if t.cluster != nil {
 		for _, f := range t.cluster.Facts().All(cluster.KindTXT) {
@@ -86,7 +77,7 @@ func (t *txtRecords) list() []dnsgeo.TXTRecord {
 }
 
 // updateResponder passes the current records to this node's responder, if it has one.
-func (t *txtRecords) updateResponder() {
+func (t *Records) updateResponder() {
 	t.updateMu.Lock() // so that an older list never replaces a newer one
 	defer t.updateMu.Unlock()
 	if t.dns != nil {
@@ -96,7 +87,7 @@ func (t *txtRecords) updateResponder() {
 
 // validateRecord validates a record. Its zone is checked only if this node has a responder, because
 // other nodes do not know the zones.
-func (t *txtRecords) validateRecord(record *dnsgeo.TXTRecord) error {
+func (t *Records) validateRecord(record *dnsgeo.TXTRecord) error {
 	if t.dns != nil {
 		return t.dns.CheckTXT(record, time.Now())
 	}
@@ -105,12 +96,12 @@ func (t *txtRecords) validateRecord(record *dnsgeo.TXTRecord) error {
 
 // setAndDelete stores the records in set, which must have been validated, and then deletes those in
 // drop. It does not wait for the disk to store a record: a full disk must not prevent a renewal.
-func (t *txtRecords) setAndDelete(set, drop []dnsgeo.TXTRecord) error {
+func (t *Records) setAndDelete(set, drop []dnsgeo.TXTRecord) error {
 	defer t.updateResponder()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for i := range set {
-		key := txtKey(&set[i])
+		key := factKey(&set[i])
 		if t.cluster == nil {
 			t.standaloneRecords[key] = set[i]
 		} else if err := t.cluster.Facts().Put(cluster.KindTXT, key, []byte(set[i].Value), set[i].Expires); err != nil {
@@ -118,7 +109,7 @@ func (t *txtRecords) setAndDelete(set, drop []dnsgeo.TXTRecord) error {
 		}
 	}
 	for i := range drop {
-		key := txtKey(&drop[i])
+		key := factKey(&drop[i])
 		if t.cluster == nil {
 			delete(t.standaloneRecords, key)
 		} else if err := t.cluster.Facts().Delete(cluster.KindTXT, key); err != nil {
@@ -130,7 +121,7 @@ func (t *txtRecords) setAndDelete(set, drop []dnsgeo.TXTRecord) error {
 
 // checkLimits returns an error if adding the given number of records to a name would exceed a limit.
 // With keepExisting, the name's current records count too.
-func (t *txtRecords) checkLimits(name string, records int, keepExisting bool) error {
+func (t *Records) checkLimits(name string, records int, keepExisting bool) error {
 	otherNames, sameName := 0, 0
 	for _, record := range t.list() {
 		if record.Name == name {
@@ -152,18 +143,18 @@ func (t *txtRecords) checkLimits(name string, records int, keepExisting bool) er
 }
 
 // byName returns the records with the given name.
-func (t *txtRecords) byName(name string) []dnsgeo.TXTRecord {
+func (t *Records) byName(name string) []dnsgeo.TXTRecord {
 	name = strings.ToLower(strings.TrimSuffix(name, ".")) + "."
 	return slices.DeleteFunc(t.list(), func(record dnsgeo.TXTRecord) bool { return record.Name != name })
 }
 
 // Put replaces the records of a name.
-func (t *txtRecords) Put(r admin.TXTRecord) error { return t.put(r, false) }
+func (t *Records) Put(r admin.TXTRecord) error { return t.put(r, false) }
 
 // Add adds records to a name and keeps its existing ones.
-func (t *txtRecords) Add(r admin.TXTRecord) error { return t.put(r, true) }
+func (t *Records) Add(r admin.TXTRecord) error { return t.put(r, true) }
 
-func (t *txtRecords) put(r admin.TXTRecord, add bool) error {
+func (t *Records) put(r admin.TXTRecord, add bool) error {
 	if len(r.Values) == 0 {
 		return errors.New("no values: specify at least one")
 	}
@@ -188,13 +179,13 @@ func (t *txtRecords) put(r admin.TXTRecord, add bool) error {
 }
 
 // Delete removes all records of a name, and reports whether there were any.
-func (t *txtRecords) Delete(name string) (bool, error) {
+func (t *Records) Delete(name string) (bool, error) {
 	drop := t.byName(name)
 	return len(drop) > 0, t.setAndDelete(nil, drop)
 }
 
 // All returns the records, grouped by name.
-func (t *txtRecords) All() []admin.TXTRecord {
+func (t *Records) All() []admin.TXTRecord {
 	var all []admin.TXTRecord
 	for _, record := range t.list() {
 		if n := len(all); n > 0 && all[n-1].Name == record.Name {
@@ -210,7 +201,7 @@ func (t *txtRecords) All() []admin.TXTRecord {
 }
 
 // Present adds the record for an ACME DNS-01 challenge, and waits until all live nodes have it.
-func (t *txtRecords) Present(ctx context.Context, name, value string) error {
+func (t *Records) Present(ctx context.Context, name, value string) error {
 	record := dnsgeo.TXTRecord{Name: name, Value: value, Expires: time.Now().Add(challengeLifetime)}
 	if err := t.validateRecord(&record); err != nil {
 		return err
@@ -223,7 +214,7 @@ func (t *txtRecords) Present(ctx context.Context, name, value string) error {
 }
 
 // add adds a record and keeps the other records of its name.
-func (t *txtRecords) add(record dnsgeo.TXTRecord) error {
+func (t *Records) add(record dnsgeo.TXTRecord) error {
 	t.changeMu.Lock()
 	defer t.changeMu.Unlock()
 	if err := t.checkLimits(record.Name, 1, true); err != nil {
@@ -234,13 +225,13 @@ func (t *txtRecords) add(record dnsgeo.TXTRecord) error {
 
 // waitForNodes waits until the other live nodes have all facts set before the time created. A node that
 // has just started must first discover those nodes.
-func (t *txtRecords) waitForNodes(ctx context.Context, created time.Time) error {
+func (t *Records) waitForNodes(ctx context.Context, created time.Time) error {
 	if t.cluster == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, txtSyncTimeout)
+	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
 	defer cancel()
-	tick := time.NewTicker(txtPollInterval)
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for {
 		pending := t.pendingNodes(created)
@@ -256,8 +247,8 @@ func (t *txtRecords) waitForNodes(ctx context.Context, created time.Time) error 
 }
 
 // pendingNodes returns the live nodes that may still lack facts set before the time created.
-func (t *txtRecords) pendingNodes(created time.Time) []string {
-	if phase := t.cluster.Self().Phase; (phase == cluster.Joining || phase == cluster.Fenced) && time.Since(created) < txtJoinWait {
+func (t *Records) pendingNodes(created time.Time) []string {
+	if phase := t.cluster.Self().Phase; (phase == cluster.Joining || phase == cluster.Fenced) && time.Since(created) < joinWait {
 		return []string{"all other nodes (this node has not synced with the cluster yet)"}
 	}
 	return unsyncedMembers(t.cluster.Members(), created)
@@ -275,13 +266,13 @@ func unsyncedMembers(members []cluster.Member, created time.Time) (names []strin
 }
 
 // CleanUp removes a record that Present added.
-func (t *txtRecords) CleanUp(name, value string) error {
+func (t *Records) CleanUp(name, value string) error {
 	drop := slices.DeleteFunc(t.byName(name), func(record dnsgeo.TXTRecord) bool { return record.Value != value })
 	return t.setAndDelete(nil, drop)
 }
 
 // CanPresent returns an error if a TXT record with this name would not be served.
-func (t *txtRecords) CanPresent(name string) error {
+func (t *Records) CanPresent(name string) error {
 	if t.dns == nil && t.cluster == nil {
 		return errors.New("the name needs DNS-01, but this node has neither a DNS server nor a cluster")
 	}

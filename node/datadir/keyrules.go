@@ -1,4 +1,4 @@
-package node
+package datadir
 
 // keyrules.go detects changes to the cache key rules, on a reload or across a restart. A purge by URL
 // finds objects by the current rules, so objects that may have been stored under other rules must not
@@ -23,26 +23,29 @@ import (
 )
 
 const (
-	// keyRulesFile is relative to the data directory.
-	keyRulesFile    = "hostkeys.json"
+	// KeyRulesFile is relative to the data directory.
+	KeyRulesFile    = "hostkeys.json"
 	keyRulesVersion = 1
-	// legacyKeyRulesFile is the first release's file, which held up to 64 sets of rules. It is read
+	// LegacyKeyRulesFile is the first release's file, which held up to 64 sets of rules. It is read
 	// once and then removed.
-	legacyKeyRulesFile = "keyrules.json"
+	LegacyKeyRulesFile = "keyrules.json"
 )
 
-// keyRules holds the current cache key rules and saves them in keyRulesFile.
-type keyRules struct {
+// KeyRules holds the current cache key rules and saves them in KeyRulesFile.
+type KeyRules struct {
 	path                string
 	purgeLogIncarnation string // of the purge log; the store is emptied when it changes
 	fileContents        []byte // the file's current contents
 	rules               route.KeyRules
-	writes              *diskwait.Writes // may be nil
-	// previousHosts has the names of each host when the node last ran.
-	previousHosts [][]string
+	Writes              *diskwait.Writes // may be nil
+	// PreviousHosts has the names of each host when the node last ran.
+	PreviousHosts [][]string
 }
 
-// keyRulesOnDisk is the format of keyRulesFile.
+// Rules returns the current rules, or nil if the saved rules could not be read.
+func (k *KeyRules) Rules() route.KeyRules { return k.rules }
+
+// keyRulesOnDisk is the format of KeyRulesFile.
 type keyRulesOnDisk struct {
 	Version int            `json:"version"`
 	Log     string         `json:"log"`
@@ -63,11 +66,11 @@ func isDamaged(text []byte) bool {
 	return end >= 0 && !bytes.Equal(text, withChecksum(text[:end+1]))
 }
 
-// openKeyRules reads the rules of the previous run. order must be higher than the order of every stored
+// OpenKeyRules reads the rules of the previous run. order must be higher than the order of every stored
 // object. If the previous rules are unknown, no stored object is served.
-func openKeyRules(data string, log *purge.Log, hosts []route.Host, order uint64) (*keyRules, error) {
-	k := &keyRules{path: filepath.Join(data, keyRulesFile), purgeLogIncarnation: log.Incarnation().String()}
-	if k.readLegacy(filepath.Join(data, legacyKeyRulesFile), order) {
+func OpenKeyRules(data string, log *purge.Log, hosts []route.Host, order uint64) (*KeyRules, error) {
+	k := &KeyRules{path: filepath.Join(data, KeyRulesFile), purgeLogIncarnation: log.Incarnation().String()}
+	if k.readLegacy(filepath.Join(data, LegacyKeyRulesFile), order) {
 		return k, nil
 	}
 	text, err := os.ReadFile(k.path)
@@ -90,7 +93,7 @@ func openKeyRules(data string, log *purge.Log, hosts []route.Host, order uint64)
 		}
 	}
 	for _, h := range saved.Hosts {
-		k.previousHosts = append(k.previousHosts, h.Names)
+		k.PreviousHosts = append(k.PreviousHosts, h.Names)
 	}
 	return k, nil
 }
@@ -99,9 +102,9 @@ func newerKeyRulesError(path string) error {
 	return fmt.Errorf("%s is from a newer version of edge: run that version, or remove the file, which purges everything", path)
 }
 
-// preflightKeyRules returns an error if the file has a version that openKeyRules would reject.
-func preflightKeyRules(data string) error {
-	path := filepath.Join(data, keyRulesFile)
+// PreflightKeyRules returns an error if the file has a version that OpenKeyRules would reject.
+func PreflightKeyRules(data string) error {
+	path := filepath.Join(data, KeyRulesFile)
 	text, _ := os.ReadFile(path) // the running process has written it
 	var saved keyRulesOnDisk
 	if json.Unmarshal(text, &saved) == nil && saved.Version > keyRulesVersion {
@@ -112,7 +115,7 @@ func preflightKeyRules(data string) error {
 
 // readLegacy reads the first release's file and reports whether it exists. The file lists each set of
 // rules under which objects may be stored, newest last.
-func (k *keyRules) readLegacy(path string, order uint64) (found bool) {
+func (k *KeyRules) readLegacy(path string, order uint64) (found bool) {
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false
@@ -139,22 +142,22 @@ func (k *keyRules) readLegacy(path string, order uint64) (found bool) {
 	return true
 }
 
-// update durably records that the rules of hosts take effect at order, and passes the result to table.
+// Update durably records that the rules of hosts take effect at order, and passes the result to table.
 // Call it before table is used.
-func (k *keyRules) update(hosts []route.Host, table *route.Table, order uint64) error {
+func (k *KeyRules) Update(hosts []route.Host, table *route.Table, order uint64) error {
 	return k.updateWith(hosts, table, order, k.save)
 }
 
-// updateAtStart is like update, but a full disk must not keep the node from starting. If the rules
+// UpdateAtStart is like update, but a full disk must not keep the node from starting. If the rules
 // cannot be saved, it removes the outdated file, so the next start serves no stored object.
-func (k *keyRules) updateAtStart(hosts []route.Host, table *route.Table, order uint64, log *slog.Logger) error {
+func (k *KeyRules) UpdateAtStart(hosts []route.Host, table *route.Table, order uint64, log *slog.Logger) error {
 	return k.updateWith(hosts, table, order, func(text []byte) error {
 		err := k.save(text)
 		if err == nil {
 			return nil
 		}
 		k.fileContents = nil
-		if removeErr := errors.Join(k.remove(keyRulesFile), k.remove(legacyKeyRulesFile)); removeErr != nil {
+		if removeErr := errors.Join(k.remove(KeyRulesFile), k.remove(LegacyKeyRulesFile)); removeErr != nil {
 			return errors.Join(err, removeErr)
 		}
 		if err := k.save(text); err != nil { // the removal may have freed enough space
@@ -164,7 +167,7 @@ func (k *keyRules) updateAtStart(hosts []route.Host, table *route.Table, order u
 	})
 }
 
-func (k *keyRules) updateWith(hosts []route.Host, table *route.Table, order uint64, save func([]byte) error) error {
+func (k *KeyRules) updateWith(hosts []route.Host, table *route.Table, order uint64, save func([]byte) error) error {
 	rules := route.KeyRulesOf(hosts)
 	rules.KeepForClosed(hosts, k.rules)
 	err := rules.UpdateSince(k.rules, order)
@@ -183,8 +186,8 @@ func (k *keyRules) updateWith(hosts []route.Host, table *route.Table, order uint
 	return nil
 }
 
-func (k *keyRules) save(text []byte) error {
-	end := k.writes.Begin(int64(len(text)))
+func (k *KeyRules) save(text []byte) error {
+	end := k.Writes.Begin(int64(len(text)))
 	defer end()
 	if !bytes.Equal(text, k.fileContents) {
 		if err := durable.WriteFile(k.path, text, 0o600); err != nil {
@@ -192,11 +195,11 @@ func (k *keyRules) save(text []byte) error {
 		}
 		k.fileContents = text
 	}
-	return k.remove(legacyKeyRulesFile)
+	return k.remove(LegacyKeyRulesFile)
 }
 
 // remove durably removes a file of the data directory, if it exists.
-func (k *keyRules) remove(name string) error {
+func (k *KeyRules) remove(name string) error {
 	dir := filepath.Dir(k.path)
 	if err := os.Remove(filepath.Join(dir, name)); errors.Is(err, fs.ErrNotExist) {
 		return nil

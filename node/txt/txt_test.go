@@ -1,4 +1,4 @@
-package node
+package txt
 
 import (
 	"fmt"
@@ -22,19 +22,19 @@ func TestTXTRecordsWithoutCluster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var txt txtRecords
-	txt.open(nil, responder)
+	var records Records
+	records.Open(nil, responder)
 	until := time.Now().Add(time.Hour).UTC()
 	put := func(name string, values ...string) error {
-		return txt.Put(admin.TXTRecord{Name: name, Values: values, Expires: until})
+		return records.Put(admin.TXTRecord{Name: name, Values: values, Expires: until})
 	}
-	want := func(what string, records ...string) {
+	want := func(what string, expected ...string) {
 		t.Helper()
 		var got []string
-		for _, r := range txt.All() {
+		for _, r := range records.All() {
 			got = append(got, r.Name+" "+fmt.Sprint(len(r.Values)))
 		}
-		if diff := cmp.Diff(records, got); diff != "" {
+		if diff := cmp.Diff(expected, got); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", what, diff)
 		}
 	}
@@ -45,23 +45,23 @@ func TestTXTRecordsWithoutCluster(t *testing.T) {
 	}
 	want("replaced", "_a.cdn.example. 3", "_b.cdn.example. 1")
 	for range 2 {
-		if err := txt.Add(admin.TXTRecord{Name: "_c.cdn.example", Values: []string{"1"}, Expires: until}); err != nil {
+		if err := records.Add(admin.TXTRecord{Name: "_c.cdn.example", Values: []string{"1"}, Expires: until}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := txt.Add(admin.TXTRecord{Name: "_c.cdn.example", Values: []string{"2"}, Expires: until}); err != nil {
+	if err := records.Add(admin.TXTRecord{Name: "_c.cdn.example", Values: []string{"2"}, Expires: until}); err != nil {
 		t.Fatal(err)
 	}
 	want("added", "_a.cdn.example. 3", "_b.cdn.example. 1", "_c.cdn.example. 2")
-	if _, err := txt.Delete("_c.cdn.example"); err != nil {
+	if _, err := records.Delete("_c.cdn.example"); err != nil {
 		t.Fatal(err)
 	}
 	for _, value := range []string{"x", "y"} {
-		if err := txt.Present(t.Context(), "_b.cdn.example.", value); err != nil {
+		if err := records.Present(t.Context(), "_b.cdn.example.", value); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := txt.CleanUp("_b.cdn.example.", "x"); err != nil {
+	if err := records.CleanUp("_b.cdn.example.", "x"); err != nil {
 		t.Fatal(err)
 	}
 	want("proofs stand beside others", "_a.cdn.example. 3", "_b.cdn.example. 2")
@@ -72,33 +72,33 @@ func TestTXTRecordsWithoutCluster(t *testing.T) {
 		{put("_a.cdn.example"), "no values"},
 		{put("_a.cdn.example", make([]string, dnsgeo.TXTValuesMax+1)...), "not a valid TXT value"},
 		{put("_a.example.org", "1"), "not in any configured zone"},
-		{txt.Present(t.Context(), "www.cdn.example", "1"), "underscore"},
+		{records.Present(t.Context(), "www.cdn.example", "1"), "underscore"},
 	} {
 		if c.err == nil || !strings.Contains(c.err.Error(), c.want) {
 			t.Errorf("%v, want %s", c.err, c.want)
 		}
 	}
 	for i := range dnsgeo.TXTValuesMax + 1 {
-		err = txt.Present(t.Context(), "_c.cdn.example", fmt.Sprint(i))
+		err = records.Present(t.Context(), "_c.cdn.example", fmt.Sprint(i))
 	}
 	if err == nil || !strings.Contains(err.Error(), "too many") {
 		t.Errorf("the 65th of a name: %v", err)
 	}
 	var more []dnsgeo.TXTRecord
-	for i := len(txt.list()); i < dnsgeo.TXTRecordsMax; i++ {
+	for i := len(records.list()); i < dnsgeo.TXTRecordsMax; i++ {
 		more = append(more, dnsgeo.TXTRecord{Name: fmt.Sprintf("_%d.cdn.example.", i), Value: "v", Expires: until})
 	}
-	if err := txt.setAndDelete(more, nil); err != nil {
+	if err := records.setAndDelete(more, nil); err != nil {
 		t.Fatal(err)
 	}
 	err = put("_d.cdn.example", "v")
-	if err == nil || !strings.Contains(err.Error(), "delete some") || len(txt.list()) != dnsgeo.TXTRecordsMax {
-		t.Errorf("with %d records: %v", len(txt.list()), err)
+	if err == nil || !strings.Contains(err.Error(), "delete some") || len(records.list()) != dnsgeo.TXTRecordsMax {
+		t.Errorf("with %d records: %v", len(records.list()), err)
 	}
-	if existed, err := txt.Delete("_a.cdn.example"); !existed || err != nil {
+	if existed, err := records.Delete("_a.cdn.example"); !existed || err != nil {
 		t.Error(existed, err)
 	}
-	if existed, err := txt.Delete("_a.cdn.example"); existed || err != nil {
+	if existed, err := records.Delete("_a.cdn.example"); existed || err != nil {
 		t.Error("deleted twice", err)
 	}
 	if err := put("_a.cdn.example", "again"); err != nil {
@@ -138,10 +138,10 @@ func TestChallengeRecordNeedsNoDisk(t *testing.T) {
 	if err := os.WriteFile(cfg.Dir, nil, 0o600); err != nil { // nothing can be saved below it
 		t.Fatal(err)
 	}
-	var txt txtRecords
-	txt.open(c, nil)
-	err = txt.add(dnsgeo.TXTRecord{Name: "_acme-challenge.cdn.example.", Value: "x", Expires: time.Now().Add(challengeLifetime)})
-	if got := txt.All(); err != nil || len(got) != 1 {
+	var records Records
+	records.Open(c, nil)
+	err = records.add(dnsgeo.TXTRecord{Name: "_acme-challenge.cdn.example.", Value: "x", Expires: time.Now().Add(challengeLifetime)})
+	if got := records.All(); err != nil || len(got) != 1 {
 		t.Errorf("records %v and error %v, want one record and no error", got, err)
 	}
 }
