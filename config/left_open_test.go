@@ -205,3 +205,13 @@ func TestWarnsOfARuleThatALaterOneReplaces(t *testing.T) {
 		{`request: {set: {X-Region: "{region}"}}`, "warning: {region} is not a known placeholder"},
 	})
 }
+
+func TestPercentIsAShare(t *testing.T) {
+	rule := func(when string) string { return "rules: [{when: " + when + ", origin: other}]" }
+	wantVerdicts(t, [][2]string{
+		{rule("{percent: 0}"), "error: when.percent: 0 is out of range: use 1 to 99; remove the rule"},
+		{rule("{not: {percent: 100}}"), "error: when.not.percent: 100 is out of range"},
+		{rule("{percent: 1}"), ""},
+		{rule("{percent: 99}"), ""},
+	})
+}

@@ -288,6 +288,8 @@ func probeRuleKeys(d dice, s *comboSite) {
 		{`clients: [` + officeNetwork + `0/24]`, memberA, guestC},
 		{`countries: [DE]`, germanClientProbe, usClientProbe},
 		{`ports: [` + strings.Join(ports, ", ") + `]`, secure.withProtocol("h1"), secure.withProtocol("h2")},
+		{`percent: 5`, trustedProxy.with("X-Forwarded-For", "192.0.2.22"), usClientProbe},
+		{`not: {percent: 5}`, usClientProbe, trustedProxy.with("X-Forwarded-For", "192.0.2.22")},
 		{`not: {cookies: [stable]}`, memberA, memberB.with("Cookie", "stable=1")},
 		{`not: {countries: [US]}`, germanClientProbe, usClientProbe},
 	} {

@@ -62,6 +62,11 @@ func (c *sharedCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // startSharing starts a node in each of the sites, with fra as the shield. share_timeout is long, so
 // that owners respond in time on a busy machine.
 func startSharing(t *testing.T, sites ...string) *sharedCluster {
+	return startSharingWith(t, "https: []", "", sites...)
+}
+
+// startSharingWith is like startSharing, with further settings for the server and the host.
+func startSharingWith(t *testing.T, server, host string, sites ...string) *sharedCluster {
 	c := &sharedCluster{client: &http.Client{Timeout: 4 * waitTimeout, Transport: &http.Transport{MaxIdleConnsPerHost: 100}}}
 	origin := httptest.NewServer(c)
 	t.Cleanup(origin.Close)
@@ -75,7 +80,8 @@ func startSharing(t *testing.T, sites ...string) *sharedCluster {
 	}
 	configureCluster(t, c.nodes, origin.URL)
 	for i, n := range c.nodes {
-		n.editConfig(t, "preset: local", "preset: wan\n  share: true\n  share_timeout: 20s\n  site: "+sites[i], "{url:", "{shield: fra, url:", "https: []", "https: [], access_log: {format: \"off\"}")
+		n.editConfig(t, "preset: local", "preset: wan\n  share: true\n  share_timeout: 20s\n  site: "+sites[i], "{url:", "{shield: fra, url:",
+			"https: []", n.expandPlaceholders(server)+`, access_log: {format: "off"}`, "origin: o}", "origin: o"+host+"}")
 		n.start(t)
 	}
 	c.awaitOwners(t, sites)

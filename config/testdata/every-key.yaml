@@ -324,6 +324,7 @@ hosts:
           clients: [192.0.2.7]
           countries: [DE, AT]
           ports: [8443]
+          percent: 5
           not: {path: [/old/kept/*]}
     routes:
       - path: /api/*

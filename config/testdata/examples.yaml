@@ -465,6 +465,10 @@ hosts[].redirects[].when.countries:
   to: Send visitors from Germany to the German home page
   write: {redirects: [{path: /, when: {countries: [DE]}, to: /de/, status: 302}]}
   shows: ["GET / > 200", "GET / | X-Forwarded-For: 85.214.0.1 > 302 | Location: /de/"]
+hosts[].redirects[].when.percent:
+  to: Give a new version of a script to 5 % of the clients
+  write: {rules: [{when: {path: [/sdk/*], percent: 5}, rewrite: {to: "/canary/{1}"}}]}
+  shows: ["GET /sdk/a.js > 200 | saw GET /sdk/a.js", "GET /sdk/a.js | X-Forwarded-For: 192.0.2.22 > 200 | saw GET /canary/a.js"]
 hosts[].redirects[].when.ports:
   to: Send another port of `server.http` or `server.https` to another origin
   write: {rules: [{when: {ports: [8090]}, origin: other}]}

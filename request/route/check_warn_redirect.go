@@ -102,7 +102,7 @@ func (r *Redirect) status() int {
 
 // dependsOnVisitor reports whether the conditions depend on the individual visitor.
 func (c *Conditions) dependsOnVisitor() bool {
-	return len(c.Cookies)+len(c.Clients)+len(c.Countries) > 0 ||
+	return len(c.Cookies)+len(c.Clients)+len(c.Countries) > 0 || c.Percent != nil ||
 		slices.ContainsFunc(c.Headers, func(h string) bool { return strings.HasPrefix(strings.ToLower(h), "accept-language") })
 }
 

@@ -295,7 +295,7 @@ func TestUnknownPlaceholderIsQuotedWhole(t *testing.T) {
 func TestRedirectForSomeVisitorsIsTemporary(t *testing.T) {
 	forEachSetting(func(key string, only *Conditions) {
 		want := 308
-		if slices.Contains([]string{"headers", "cookies", "clients", "countries"}, key) {
+		if slices.Contains([]string{"headers", "cookies", "clients", "countries", "percent"}, key) {
 			want = 307
 		}
 		host := Host{Redirects: []Redirect{{When: When{Conditions: *only}}, {When: When{Not: *only}}}}

@@ -2,6 +2,8 @@ package route
 
 import (
 	"cmp"
+	"crypto/sha256"
+	"encoding/binary"
 	"fmt"
 	"net/http"
 	"net/netip"
@@ -47,6 +49,9 @@ type Conditions struct {
 	Countries []string `yaml:"countries"`
 	// Local ports to match against the port that received the request.
 	Ports []int `yaml:"ports"`
+	// Share of the clients to match, from 1 to 99. A fixed hash of the IPv4 address or IPv6 /64 chooses the same
+	// clients on every node, and a higher value only adds clients. This is no access control.
+	Percent *int `yaml:"percent" json:",omitzero"`
 }
 
 // Request holds the parts of a request that rules and redirects examine. Its strings need only be valid
@@ -79,6 +84,7 @@ type conditions struct {
 	clients    Addresses
 	countries  []string
 	ports      []int
+	percent    int // 0 if not set
 }
 
 // pairPattern matches a query parameter, header or cookie by its name and, optionally, its value.
@@ -105,6 +111,9 @@ func compileConditions(c *Conditions, sets AddressSets) conditions {
 		checksPath: c.Path != nil, methods: c.Methods, scheme: c.Scheme, query: compilePairs(c.Query, false), cookies: compilePairs(c.Cookies, false),
 		headers: compilePairs(c.Headers, true), clients: sets.of(c.Clients), ports: c.Ports,
 	}
+	if c.Percent != nil {
+		out.percent = *c.Percent
+	}
 	for _, text := range c.Path {
 		if strings.HasPrefix(text, "/") {
 			out.paths = append(out.paths, pattern.CompilePath(text))
@@ -125,7 +134,8 @@ func compileConditions(c *Conditions, sets AddressSets) conditions {
 // cached URL may differ in the result. Methods count, because the response to a POST (GraphQL) may be
 // stored for GET.
 func (c *conditions) testsMoreThanURL() bool {
-	return c.methods != nil || c.query != nil || c.headers != nil || c.cookies != nil || c.clients != nil || c.countries != nil || c.ports != nil
+	return c.methods != nil || c.query != nil || c.headers != nil || c.cookies != nil ||
+		c.clients != nil || c.countries != nil || c.ports != nil || c.percent != 0
 }
 
 func compilePairs(texts []string, lowerNames bool) *pairPatterns {
@@ -169,13 +179,30 @@ func (c *conditions) matchesAll(path string, r *Request) bool {
 		(c.cookies == nil || hasCookie(c.cookies, r)) &&
 		(c.clients == nil || c.clients.Contains(r.Client)) &&
 		(c.countries == nil || slices.Contains(c.countries, r.Country)) &&
-		(c.ports == nil || slices.Contains(c.ports, int(r.Port)))
+		(c.ports == nil || slices.Contains(c.ports, int(r.Port))) &&
+		(c.percent == 0 || c.hasInShare(r.Client))
 }
 
 func (c *conditions) matchesAny(path string, r *Request) bool {
 	return c.hasPath(path, nil) || c.hasMethod(r.Method) || c.scheme != "" && c.scheme == r.Scheme ||
 		hasParameter(c.query, r.Target) || hasField(c.headers, r) || hasCookie(c.cookies, r) ||
-		c.clients.Contains(r.Client) || slices.Contains(c.countries, r.Country) || slices.Contains(c.ports, int(r.Port))
+		c.clients.Contains(r.Client) || slices.Contains(c.countries, r.Country) ||
+		slices.Contains(c.ports, int(r.Port)) || c.hasInShare(r.Client)
+}
+
+func (c *conditions) hasInShare(client netip.Addr) bool {
+	return c.percent != 0 && client.IsValid() && clientPosition(client) < c.percent
+}
+
+// clientPosition returns a number from 0 to 99 for an IPv4 address or an IPv6 /64. Nodes compare cache keys that
+// depend on that number, so it must be the same in every release.
+func clientPosition(client netip.Addr) int {
+	address := client.As16()
+	if client.Unmap().Is6() {
+		clear(address[8:])
+	}
+	sum := sha256.Sum256(address[:])
+	return int(binary.BigEndian.Uint64(sum[:]) % 100)
 }
 
 func (c *conditions) hasMethod(method string) bool {
@@ -352,6 +379,9 @@ func (c *Conditions) validate(at string, r reporter) {
 	}
 	if c.Scheme != "" && c.Scheme != "http" && c.Scheme != "https" {
 		r.add(at+".scheme", "%q is not a valid scheme: use http or https", c.Scheme)
+	}
+	if c.Percent != nil && (*c.Percent < 1 || *c.Percent > 99) {
+		r.add(at+".percent", "%d is out of range: use 1 to 99; remove the rule for no client, or the condition for all", *c.Percent)
 	}
 	if c.Ports != nil && (len(c.Ports) == 0 || len(c.Ports) > conditionsMax) {
 		r.add(at+".ports", "has %d items: list 1 to %d, or remove the key", len(c.Ports), conditionsMax)
