@@ -1,6 +1,6 @@
 package config
 
-// expectations.go reads the files of edge check --expect. Package node compares them with a configuration.
+// expectations.go reads the files of edge check --expect. Package explain compares them with a configuration.
 
 import (
 	"fmt"
@@ -40,7 +40,9 @@ type Expectation struct {
 	Target   *string        `yaml:"target"`
 	Bypass   *bool          `yaml:"bypass"`
 	TTL      *time.Duration `yaml:"ttl"`
-	Requires []string       `yaml:"requires"`
+	Requires []string       `yaml:"requires"` // nil expects none
+	// Response has headers that the client gets from a warm node. "" expects that a header is absent.
+	Response map[string]string `yaml:"response"`
 
 	Position string `yaml:"-"` // as file:line
 }
@@ -79,17 +81,22 @@ func (e *Expectation) validate(report func(key, problem string)) {
 	answersItself := e.Status != nil || e.Location != nil
 	reachesOrigin := e.Origin != nil || e.Target != nil || e.Bypass != nil || e.TTL != nil
 	switch {
-	case !answersItself && !reachesOrigin && e.Requires == nil:
-		report("", "expects nothing: add status, location, origin, target, bypass, ttl or requires")
+	case !answersItself && !reachesOrigin && e.Requires == nil && len(e.Response) == 0:
+		report("", "expects nothing: add status, location, origin, target, bypass, ttl, response or requires")
 	case answersItself && reachesOrigin:
 		report("", "can never pass: status and location are edge's own response, so no origin is asked")
-	case e.Given != nil && e.TTL == nil:
-		report("given", "has no effect without ttl")
+	case e.Given != nil && e.TTL == nil && e.Response == nil:
+		report("given", "has no effect without ttl or response")
 	}
 	for name, value := range e.Given {
 		isFraming := slices.Contains([]string{"content-length", "transfer-encoding"}, strings.ToLower(name))
 		if !httpguts.ValidHeaderFieldName(name) || !httpguts.ValidHeaderFieldValue(value) || isFraming {
 			report(joinPath("given", name), "is not a valid header for a response without a body")
+		}
+	}
+	for name := range e.Response {
+		if !httpguts.ValidHeaderFieldName(name) {
+			report(joinPath("response", name), "is not a valid header name")
 		}
 	}
 	for i, name := range e.Requires {

@@ -42,10 +42,17 @@ func (d *decoder) standIn(path, text string) (value string, ok bool) {
 	return value, err == nil
 }
 
-// reportUnlessUnknown is like report. If a variable outside the hosts is missing, it keeps only the problems of hosts:
-// others may follow from that, as a cluster needs the node's name.
+// reportUnlessUnknown is like report, but drops the problems that may follow from a missing variable, as a cluster
+// needs the node's name. Hosts have all their variables. Only the shield of an origin depends on other sections.
 func (d *decoder) reportUnlessUnknown(path, text string) {
-	if !d.lacksVariable || strings.HasPrefix(path, "hosts") {
-		d.report(path, text)
+	standsAlone := strings.HasPrefix(path, "hosts") || (strings.HasPrefix(path, "origins.") && !strings.HasSuffix(path, ".shield"))
+	if len(d.incompleteSites) > 0 && !standsAlone {
+		return
 	}
+	for site := path; site != ""; site = parentPath(site) {
+		if d.incompleteSites[site] && path != site+".url" {
+			return
+		}
+	}
+	d.report(path, text)
 }

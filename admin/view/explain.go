@@ -109,6 +109,8 @@ type NodeExplanation struct {
 	// Target is the path and query that Origin is asked for. Bypass is set if a setting or measure bypasses the cache.
 	Target string `json:"target,omitempty"`
 	Bypass bool   `json:"bypass,omitempty"`
+	// Headers has the lines, like "name: value", that the configuration gives to a 200 response without any of its own.
+	Headers []string `json:"headers,omitempty"`
 	// Requires lists the credentials that were not checked. Only the explanation of a file has it.
 	Requires []string `json:"requires,omitempty"`
 	// Rules lists the matching route and rules, each with its position in the configuration.

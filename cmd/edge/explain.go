@@ -96,6 +96,9 @@ func printExplanation(stdout io.Writer, e *view.Explanation) {
 	if !strings.HasSuffix(s.URL, s.Target) {
 		w.printField("asked for", s.Target)
 	}
+	for _, header := range s.Headers {
+		w.printField("sets header", header)
+	}
 	w.printField("prefetch", s.Prefetch)
 	w.printField("key", strings.Join(s.Key, "  "))
 	if len(s.Vary) > 0 {

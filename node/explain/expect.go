@@ -8,6 +8,7 @@ import (
 	"maps"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 
 	"edgecdn/admin/view"
@@ -23,7 +24,7 @@ func (o *Offline) Check(want config.Expectation) (failures []string, err error) 
 		q.Headers = append(q.Headers, name+": "+want.Headers[name])
 	}
 	var given []message.Field
-	if want.TTL != nil {
+	if want.TTL != nil || want.Response != nil {
 		given = []message.Field{}
 		for _, name := range slices.Sorted(maps.Keys(want.Given)) {
 			given = append(given, message.Field{Name: strings.ToLower(name), Value: want.Given[name]})
@@ -57,19 +58,21 @@ func compare(want config.Expectation, got trial) (all []mismatch) {
 		}
 	}
 	setsAccess := func(p *route.Policy) bool { return !reflect.ValueOf(p.Access).IsZero() }
-	if want.Requires != nil {
-		same := slices.Equal(slices.Sorted(slices.Values(want.Requires)), slices.Sorted(slices.Values(got.Requires)))
-		expect(same, "requires", want.Requires, got.outcome(), setsAccess)
-	}
+	same := slices.Equal(slices.Sorted(slices.Values(want.Requires)), slices.Sorted(slices.Values(got.Requires)))
+	expect(same, "requires", want.Requires, got.outcome(), setsAccess)
 	if want.Status != nil {
 		expect(*want.Status == got.Status, "status", *want.Status, got.outcome(), nil)
 	}
 	if want.Location != nil {
 		expect(got.Status != 0 && *want.Location == got.Location, "location", *want.Location, got.outcome(), nil)
 	}
-	expectsOrigin := want.Origin != nil || want.Target != nil || want.Bypass != nil || want.TTL != nil
+	for _, name := range slices.Sorted(maps.Keys(want.Response)) {
+		setsHeaders := func(p *route.Policy) bool { return p.Response.HasRules() }
+		value := strings.Join(got.header.Values(name), ", ")
+		expect(value == want.Response[name], name, strconv.Quote(want.Response[name]), strconv.Quote(value), setsHeaders)
+	}
 	if got.Status != 0 {
-		expect(!expectsOrigin, "an origin to be", "asked", got.outcome(), nil)
+		expect(want.Status != nil || want.Location != nil, "an origin to be", "asked", got.outcome(), nil)
 		return all
 	}
 	if want.Origin != nil {

@@ -14,6 +14,7 @@ import (
 	"edgecdn/admin/view"
 	"edgecdn/cache"
 	"edgecdn/cache/cachekey"
+	"edgecdn/cache/policy"
 	"edgecdn/config"
 	"edgecdn/internal/reason"
 	"edgecdn/internal/trace"
@@ -123,6 +124,7 @@ func (ex Explainer) explainRequest(parsed view.ParsedQuery) (e view.NodeExplanat
 	e.Image = explained.Image
 	e.Target = originTarget(r, explained.Key != "")
 	e.Bypass = r.Route.Bypass
+	e.Headers = configuredHeaders(r)
 	e.Prefetch = ex.explainPrefetch(r, &explained)
 	if explained.Key != "" {
 		e.Key, e.Purges = strings.Split(explained.Key, "\n"), ex.matchingPurges(r, explained.Copy)
@@ -134,6 +136,16 @@ func (ex Explainer) explainRequest(parsed view.ParsedQuery) (e view.NodeExplanat
 		e.Status = http.StatusPreconditionFailed
 	}
 	return e
+}
+
+// configuredHeaders returns the headers that the route gives to a 200 response without any of its own.
+func configuredHeaders(r *message.Request) (lines []string) {
+	fields := policy.ApplyClientCacheControl(r, nil, http.StatusOK, time.Now())
+	for _, f := range message.ApplyResponseRules(message.Drop(fields, "date"), r) {
+		lines = append(lines, f.Name+": "+f.Value)
+	}
+	slices.Sort(lines)
+	return lines
 }
 
 // explainMembersMiss adds a note and a remedy to a hit, if the cookie or header of a recent request would still make it

@@ -32,7 +32,8 @@ import (
 // imaginedFillTimeout limits the wait until the imagined response is stored.
 const imaginedFillTimeout = time.Minute
 
-// Offline is a node with an empty cache, and without sockets or a data directory. It is not safe for concurrent use.
+// Offline is a node without sockets or a data directory. Each question begins with an empty cache.
+// It is not safe for concurrent use.
 type Offline struct {
 	config  *config.Config
 	table   *route.Table
@@ -117,6 +118,8 @@ type trial struct {
 	ttl time.Duration
 	// whyNoTTL is the reason for a ttl of 0, if the cache has kept it.
 	whyNoTTL string
+	// header is that of edge's own response, or of the imagined response from a warm cache.
+	header http.Header
 }
 
 // try explains a request. Unless given is nil, it also serves the request from an origin that sends those headers.
@@ -139,13 +142,20 @@ func (o *Offline) try(q view.ExplainQuery, given []message.Field) (t trial, err 
 	defer ex.Cache.Close()
 	t.NodeExplanation = ex.explainRequest(parsed)
 	t.Node = o.config.Node
-	t.request = &ex.preview(parsed).Request
+	x := ex.preview(parsed)
+	t.request = &x.Request
 	t.Requires = o.requirements(t.request)
-	if given == nil || t.Status != 0 {
-		return t, nil
+	t.header = http.Header{}
+	for _, f := range x.Reply.Fields {
+		t.header.Add(f.Name, f.Value)
 	}
-	served := &ex.preview(parsed).Request
-	if err := serveOnce(ex.Cache, served); err != nil {
+	if given != nil && t.Status == 0 {
+		t.header, err = ex.warmUp(parsed)
+	}
+	if hsts := x.HSTS(); hsts != "" && err == nil {
+		t.header.Set("Strict-Transport-Security", hsts)
+	}
+	if given == nil || t.Status != 0 || err != nil {
 		return t, err
 	}
 	if next := ex.explainRequest(parsed); next.Hit {
@@ -182,33 +192,56 @@ func (o *Offline) newCache(memory cache.Store, given []message.Field) *cache.Cac
 	noVersions := func(string) (none publish.KeptVersions, ok bool) { return none, false }
 	return cache.New(cache.Config{
 		Store: memory, Match: o.table.Match, Dictionaries: dictionary.New(noVersions, o.table.Match),
-		Proxy: proxy.New(proxy.Config{Origin: imaginedOrigin(given), Local: isLocal, ReadOnly: isReadOnly}),
+		Proxy: proxy.New(proxy.Config{Origin: imaginedOrigin{given, o.config.Origins}, Local: isLocal, ReadOnly: isReadOnly}),
 	})
 }
 
+// warmUp serves a guest's request for the URL, and then the request itself three times, because a guest fetch may
+// follow only the second. It returns the header of the last response.
+func (ex Explainer) warmUp(asked view.ParsedQuery) (header http.Header, err error) {
+	guest := asked
+	guest.Fields = nil
+	for _, q := range []view.ParsedQuery{guest, asked, asked, asked} {
+		if x := ex.preview(q); x.Status == 0 && err == nil {
+			header, err = serveOnce(ex.Cache, &x.Request)
+		}
+	}
+	return header, err
+}
+
 // serveOnce lets c serve r, and waits until it has stored what it fetched.
-func serveOnce(c *cache.Cache, r *message.Request) error {
+func serveOnce(c *cache.Cache, r *message.Request) (http.Header, error) {
 	ctx, cancel := context.WithTimeout(message.NewContext(context.Background(), r), imaginedFillTimeout)
 	defer cancel()
 	request := &http.Request{Method: r.Method, Host: r.Authority, Header: http.Header{}, Body: http.NoBody}
-	c.ServeHTTP(discardingWriter{}, request.WithContext(ctx))
+	client := discardingWriter{}
+	c.ServeHTTP(client, request.WithContext(ctx))
 	for c.Stats().Fills.Load() > 0 && ctx.Err() == nil {
 		<-time.After(100 * time.Microsecond)
 	}
-	return ctx.Err()
+	return client.Header(), ctx.Err()
 }
 
-// An imaginedOrigin answers every request with 200, these headers and an empty body.
-type imaginedOrigin []message.Field
+// An imaginedOrigin answers every request with 200, the given headers and an empty body. A directory sends its own
+// Cache-Control.
+type imaginedOrigin struct {
+	given   []message.Field
+	configs map[string]origin.Config
+}
 
 // Forward implements proxy.Origin.
-func (fields imaginedOrigin) Forward(r message.OriginRequest) (*http.Response, []message.Field, error) {
+func (o imaginedOrigin) Forward(r message.OriginRequest) (*http.Response, []message.Field, error) {
 	r.DropScratch()
-	resp := &http.Response{StatusCode: http.StatusOK, ProtoMajor: 1, ProtoMinor: 1, Body: http.NoBody}
-	return resp, append(slices.Clone(fields), message.Field{Name: "content-length", Value: "0"}), nil
+	fields := append(slices.Clone(o.given), message.Field{Name: "content-length", Value: "0"})
+	if cfg := o.configs[r.Origin]; cfg.CacheControl != "" {
+		fields = message.Set(fields, "cache-control", cfg.CacheControl)
+	} else if cfg.Directory != "" {
+		fields = message.Drop(fields, "cache-control")
+	}
+	return &http.Response{StatusCode: http.StatusOK, ProtoMajor: 1, ProtoMinor: 1, Body: http.NoBody}, fields, nil
 }
 
-// discardingWriter is a client that ignores its response.
+// discardingWriter is a client that ignores the body of its response.
 type discardingWriter http.Header
 
 func (w discardingWriter) Header() http.Header       { return http.Header(w) }
