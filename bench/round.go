@@ -9,7 +9,7 @@ import (
 
 // exactTopics are counted or computed, so their figures are not rounded.
 var exactTopics = []string{
-	"crawlers", "small-machines", "failover", "hitratio", "offload", "cookies", "steering",
+	"crawlers", "failover", "hitratio", "offload", "cookies", "steering",
 }
 
 // exactRows matches the names of rows with counts.
