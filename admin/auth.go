@@ -133,8 +133,8 @@ func (s *Server) missingScopeMessage(c *credential, anyOf ...Scope) string {
 	switch {
 	case len(anyOf) == 0:
 		return text
-	case len(c.hosts) > 0:
-		return fmt.Sprintf("%s, and is limited to hosts: create another with edge token new NAME --scope %s", text, anyOf[0])
+	case len(c.hosts) > 0: // a new token without hosts would show all sites
+		return text + ", and is limited to hosts: ask the operator"
 	case s.sources.ScopesPosition != nil:
 		return fmt.Sprintf("%s: add %q to its scopes at %s", text, anyOf[0], s.sources.ScopesPosition(c.name))
 	}
@@ -142,10 +142,10 @@ func (s *Server) missingScopeMessage(c *credential, anyOf ...Scope) string {
 }
 
 // forbid responds with 403 (RFC 6750 3.1).
-func (s *Server) forbid(w http.ResponseWriter, wanted []Scope, detail string) {
+func (s *Server) forbid(w http.ResponseWriter, wanted []Scope, detail string, fields ...FieldError) {
 	s.stats.Forbidden.Add(1)
 	w.Header().Set("WWW-Authenticate", fmt.Sprintf(`Bearer realm="edge", error="insufficient_scope", scope="%s"`, joinScopes(wanted, " ")))
-	writeProblem(w, http.StatusForbidden, detail)
+	writeFieldProblem(w, http.StatusForbidden, detail, fields...)
 }
 
 // chargeRateLimit charges cost to the token's rate limit. If that would exceed the limit, it responds

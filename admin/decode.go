@@ -24,7 +24,7 @@ var errSyntax = errors.New("the body is not a single JSON object")
 // purgeBody is the decoded body of POST /v1/purges.
 type purgeBody struct {
 	purge.Request
-	withoutToken    func(url string) string
+	resolve         func(url string) string // applies what only the node knows about a URL
 	dryRun          bool
 	originalIndexes []int    // each target's index in the client's list, which may have duplicates
 	targetFields    []string // the JSON fields that select targets
@@ -33,8 +33,8 @@ type purgeBody struct {
 }
 
 // decodePurge decodes a purge request. Its error either wraps errSyntax or is a FieldErrors.
-func decodePurge(raw []byte, withoutToken func(url string) string) (*purgeBody, error) {
-	p := &purgeBody{withoutToken: withoutToken}
+func decodePurge(raw []byte, resolve func(url string) string) (*purgeBody, error) {
+	p := &purgeBody{resolve: resolve}
 	if err := eachField(raw, p.decodeField); err != nil {
 		return nil, err
 	}
@@ -102,9 +102,17 @@ func (p *purgeBody) decodeField(name string, raw json.RawMessage, duplicate bool
 	}
 }
 
-// decodeTargets decodes a list of targets and drops duplicates.
+// decodeTargets decodes a list of targets, or the text that someone has typed, and drops duplicates.
 func (p *purgeBody) decodeTargets(field string, kind purge.Kind, raw json.RawMessage) {
 	p.targetFields = append(p.targetFields, strings.SplitN(field, ".", 2)[0])
+	text, isTyped := decodeString(raw)
+	if len(text) > formBytesMax {
+		p.addError(field, "has more than 1 MiB of text: split the purge")
+		return
+	}
+	if isTyped {
+		raw, _ = json.Marshal(append([]string{}, kind.ReadList(text)...)) // strings always encode
+	}
 	if n := countItems([]byte(raw), 1); n > kind.Max() {
 		p.addError(field, fmt.Sprintf("has %d entries; a purge takes at most %d", n, kind.Max()))
 		return
@@ -131,12 +139,15 @@ func (p *purgeBody) decodeTargets(field string, kind purge.Kind, raw json.RawMes
 		text = kind.Complete(text)
 		switch kind {
 		case purge.URL:
-			text = p.withoutToken(text)
+			text = p.resolve(text)
 		case purge.Prefix: // it may end with the token
-			text = strings.TrimSuffix(p.withoutToken(text+"/"), "/")
+			text = strings.TrimSuffix(p.resolve(text+"/"), "/")
 		}
 		target, problem := kind.Parse(text)
 		if problem != "" {
+			if isTyped && !strings.HasPrefix(problem, `"`) { // the index would mean nothing to the author
+				problem = fmt.Sprintf("%.60q: %s", text, problem)
+			}
 			p.addError(path, problem)
 			continue
 		}

@@ -66,16 +66,21 @@ func TestErrorNamesTheFieldInPlainWords(t *testing.T) {
 
 func TestPurgeReadsTargetsAsPeopleTypeThem(t *testing.T) {
 	for body, want := range map[string]string{
-		`{"urls": [" www.example.com/robots.txt "]}`:           "https://www.example.com/robots.txt",
-		`{"urls": ["http://café.test/é"]}`:                     "http://xn--caf-dma.test/%C3%A9",
-		`{"prefixes": ["https://a.test/é/"]}`:                  "a.test/%C3%A9",
-		`{"hosts": ["https://A.test/"]}`:                       "a.test",
-		`{"groups": {"host": " a.test/", "names": [" tag "]}}`: "tag",
-		`{"urls": []}`:                                           "urls: nothing is listed",
-		`{"urls": ["/bad"]}`:                                     `urls[0]: "/bad" has no host`,
-		`{"urls": ["static/app.js"]}`:                            `urls[0]: "static/app.js" is not an absolute`,
-		`{"urls": ["a.test/one a.test/two"]}`:                    "urls[0]: has a space",
-		`{"urls": ["a.test/` + strings.Repeat("a", 9000) + `"]}`: "urls[0]: is longer than",
+		`{"urls": [" www.example.com/robots.txt "]}`:              "https://www.example.com/robots.txt",
+		`{"urls": ["http://café.test/é"]}`:                        "http://xn--caf-dma.test/%C3%A9",
+		`{"prefixes": ["https://a.test/é/"]}`:                     "a.test/%C3%A9",
+		`{"hosts": ["https://A.test/"]}`:                          "a.test",
+		`{"groups": {"host": " a.test/", "names": [" tag "]}}`:    "tag",
+		`{"urls": "# new\na.test/my file.pdf\n"}`:                 "https://a.test/my%20file.pdf",
+		`{"urls": "a.test/1\na.test/#2"}`:                         `urls[1]: "a.test/#2": remove the fragment`,
+		`{"urls": " "}`:                                           "urls: nothing is listed",
+		`{"hosts": "` + strings.Repeat("a,", formBytesMax) + `"}`: "hosts: has more than 1 MiB",
+		`{"hosts": "https://a.test/shop"}`:                        `hosts[0]: "https://a.test/shop": remove the path`,
+		`{"urls": []}`:                                            "urls: nothing is listed",
+		`{"urls": ["/bad"]}`:                                      `urls[0]: "/bad" has no host`,
+		`{"urls": ["static/app.js"]}`:                             `urls[0]: "static/app.js" is not an absolute`,
+		`{"urls": ["a.test/one a.test/two"]}`:                     "urls[0]: has a space",
+		`{"urls": ["a.test/` + strings.Repeat("a", 9000) + `"]}`:  "urls[0]: is longer than",
 	} {
 		var got string
 		if p, err := decodePurge([]byte(body), func(url string) string { return url }); err != nil {

@@ -17,6 +17,8 @@ type NodeList struct {
 	// have declared permanently removed.
 	Out  []NodeChangeRecord `json:"out,omitempty"`
 	Gone []NodeChangeRecord `json:"gone,omitempty"`
+	// Warnings says why a change may not do what its author means.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // Node is a cluster member, as seen by the responding node.
@@ -74,6 +76,8 @@ type NodeChange struct {
 	Action string `json:"action"`
 	// Target is a node or, for out and in, a site.
 	Target string `json:"target,omitempty"`
+	// DryRun returns the warnings, and changes nothing.
+	DryRun bool `json:"dry_run,omitempty"`
 	// By is the name of the request's token. The handler sets it.
 	By string `json:"-"`
 }
@@ -93,8 +97,12 @@ type ClusterStatus struct {
 const nodeChangeBytesMax = 4 << 10
 
 func (s *Server) listNodes(w http.ResponseWriter, _ *http.Request) {
+	s.writeNodes(w, NodeChange{})
+}
+
+func (s *Server) writeNodes(w http.ResponseWriter, change NodeChange) {
 	list := s.sources.Nodes()
-	list.Nodes = append([]Node{}, list.Nodes...)
+	list.Nodes, list.Warnings = append([]Node{}, list.Nodes...), change.warnings(list.Nodes)
 	writeJSON(w, http.StatusOK, list)
 }
 
@@ -108,6 +116,10 @@ func (s *Server) changeNodes(w http.ResponseWriter, r *http.Request) {
 		writeProblem(w, http.StatusBadRequest, err.Error())
 		return
 	}
+	if change.DryRun {
+		s.writeNodes(w, change)
+		return
+	}
 	change.By = c.name
 	action := fmt.Sprintf("nodes %.20q %.80q", change.Action, change.Target)
 	if err := s.sources.ChangeNode(change); err != nil {
@@ -116,5 +128,5 @@ func (s *Server) changeNodes(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	s.audit.record(c, r, action, http.StatusOK, "done")
-	s.listNodes(w, r)
+	s.writeNodes(w, change)
 }

@@ -39,6 +39,8 @@ type MeasureList struct {
 	Missing map[string]string `json:"missing"`
 	// Stopped names the nodes that have left. They get the measures when they return.
 	Stopped []string `json:"stopped,omitempty"`
+	// Warnings says why the ordered measure may not do what its author means.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // WebhookTest is the response to POST /v1/notify/test.
@@ -58,7 +60,13 @@ func (s *Server) measureList(r *http.Request, patience time.Duration) *MeasureLi
 		}
 	}
 	list.Stopped = s.sources.View().StoppedNodes()
-	list.Measures = slices.DeleteFunc(set.Active(), func(m measure.Measure) bool { return !credentialOf(r).coversHost(m.Host) })
+	c := credentialOf(r)
+	list.Measures = slices.DeleteFunc(set.Active(), func(m measure.Measure) bool { return !c.coversHost(m.Host) })
+	for i, m := range list.Measures {
+		if len(c.hosts) > 0 && m.By != c.name {
+			list.Measures[i].By = view.Hidden
+		}
+	}
 	return list
 }
 
@@ -89,8 +97,12 @@ func (s *Server) orderMeasure(w http.ResponseWriter, r *http.Request) {
 	} else {
 		action = "order a measure"
 	}
+	var warnings []string
+	if err == nil && !order.End {
+		warnings = s.measureWarnings(w, r, m)
+	}
 	if err == nil && order.DryRun {
-		writeJSON(w, status, MeasureList{Measures: []measure.Measure{m}, Missing: map[string]string{}})
+		writeJSON(w, status, MeasureList{Measures: []measure.Measure{m}, Missing: map[string]string{}, Warnings: warnings})
 		return
 	}
 	if err == nil {
@@ -100,12 +112,11 @@ func (s *Server) orderMeasure(w http.ResponseWriter, r *http.Request) {
 		if s.audit.record(c, r, action, status, "done"); !order.End {
 			s.sources.AddEvent(history.Measure, string(m.Kind)+" by "+c.name, strings.TrimPrefix(action, string(m.Kind)+" "))
 		}
-		if m.Host != "" && !order.End {
-			s.setOtherNames(w, r, m.Host)
-		}
-		writeJSON(w, status, s.measureList(r, confirmTimeout))
+		list := s.measureList(r, confirmTimeout)
+		list.Warnings = warnings
+		writeJSON(w, status, list)
 	} else if s.audit.record(c, r, action, status, err.Error()); status == http.StatusForbidden {
-		s.forbid(w, []Scope{ScopeMeasures}, err.Error())
+		s.forbid(w, []Scope{ScopeMeasures}, err.Error(), FieldError{"host", err.Error()})
 	} else {
 		writeError(w, status, err)
 	}

@@ -38,6 +38,8 @@ func (s *Server) servePage(w http.ResponseWriter, r *http.Request) {
 type CurrentToken struct {
 	Name   string  `json:"name"`
 	Scopes []Scope `json:"scopes"`
+	// Hosts lists the hosts that the token is limited to. It is absent if the token covers all hosts.
+	Hosts []string `json:"hosts,omitempty"`
 	// Missing maps each scope that the token lacks to a hint on how to get it.
 	Missing map[Scope]string `json:"missing"`
 	// DNSOnly is set on a node without a cache, which has no traffic to show.
@@ -46,7 +48,7 @@ type CurrentToken struct {
 
 func (s *Server) currentToken(w http.ResponseWriter, r *http.Request) {
 	c := credentialOf(r)
-	me := CurrentToken{Name: c.name, Scopes: c.scopes, Missing: map[Scope]string{}, DNSOnly: s.sources.DNSOnly}
+	me := CurrentToken{Name: c.name, Scopes: c.scopes, Hosts: c.hosts, Missing: map[Scope]string{}, DNSOnly: s.sources.DNSOnly}
 	for _, scope := range allScopes {
 		if !c.hasAnyScope([]Scope{scope}) {
 			me.Missing[scope] = s.missingScopeMessage(c, scope)

@@ -101,7 +101,7 @@ func TestPurgeIsRefused(t *testing.T) {
 		{"regular expressions", `{"regex":".*"}`, 422, `"field": "regex"|regular expressions are not supported`},
 		{"empty list", `{"urls":[]}`, 422, `"field": "urls"|nothing is listed`},
 		{"null", `{"urls":null}`, 422, `"field": "urls"|list of strings`},
-		{"not a list", `{"urls":"http://a/"}`, 422, `"field": "urls"|list of strings`},
+		{"not a list", `{"urls":{"url":"http://a/"}}`, 422, `"field": "urls"|list of strings`},
 		{"not a text", `{"urls":["http://a/",7,null]}`, 422, `"field": "urls[1]"|"field": "urls[2]"|is not a string`},
 		{"too many URLs", `{"urls":[` + many(purge.URLsMax+1, `"http://a/"`) + `]}`, 422, `"field": "urls"|at most 10000`},
 		{"too many prefixes", `{"prefixes":[` + many(purge.PrefixesMax+1, `"a/b"`) + `]}`, 422, `"field": "prefixes"|at most 256`},

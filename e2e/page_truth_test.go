@@ -100,7 +100,7 @@ func (p *pageTab) testMeasureForm() {
 	p.openScreen("measures")
 	p.eval("window.asked = 0, window.confirm = () => ++asked")
 	p.focusAndPressEnter("#measure-form button")
-	p.awaitInView("#measure-form #notice", "A block needs an address")
+	p.awaitFieldError("client", "a block needs an address")
 	p.await("asked === 0")
 
 	p.get(p.t, 0, "/cart", "User-Agent: Mozilla/5.0 (Windows NT 10.0; Win64; x64) AppleWebKit/537.36 "+

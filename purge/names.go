@@ -8,12 +8,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"path"
 	"strings"
 	"unicode/utf8"
 
 	"edgecdn/cache/purged"
 	"edgecdn/internal/authority"
 	"edgecdn/internal/target"
+	"edgecdn/internal/typed"
 )
 
 // Kind is the type of a purge's targets.
@@ -98,16 +100,25 @@ func parseURL(text string) (Target, string) {
 	if !ok {
 		return Target{}, fmt.Sprintf("%.80q has no valid host: use a name or address with an optional port and no user name", text)
 	}
-	if prefix, star := strings.CutSuffix(path, "*"); star && !strings.Contains(path, "?") {
-		if prefix = strings.TrimRight(prefix[:strings.LastIndexByte(prefix, '/')+1], "/"); prefix == "" {
-			return Target{}, fmt.Sprintf("ends in *, but wildcards are not supported: purge the host %s", host)
-		}
-		return Target{}, fmt.Sprintf("ends in *, but wildcards are not supported: purge the prefix %.80s", host+prefix)
+	if strings.HasSuffix(path, "*") && !strings.Contains(path, "?") {
+		return Target{}, "ends in *, but wildcards are not supported: " + InsteadOfPattern(host, path)
 	}
 	if !strings.HasPrefix(path, "/") {
 		path = "/" + path // the path was empty, or only a query
 	}
 	return Target{Kind: purged.URL, Scheme: scheme, Host: host, Name: target.Canonical(path)}, ""
+}
+
+// InsteadOfPattern advises the purge that covers what someone means by a URL with "*".
+func InsteadOfPattern(host, pattern string) string {
+	prefix, _, _ := strings.Cut(pattern, "?")
+	if before, _, found := strings.Cut(prefix, "*"); found {
+		prefix, _ = path.Split(before)
+	}
+	if prefix = strings.TrimRight(prefix, "/"); prefix == "" {
+		return "purge the host " + host
+	}
+	return fmt.Sprintf("purge the prefix %.80s", host+prefix)
 }
 
 func parsePrefix(text string) (Target, string) {
@@ -142,6 +153,8 @@ func ParseHost(text string) (host, problem string) {
 	}
 	host, ok := authority.Parse(text, "")
 	switch {
+	case !ok && len(typed.SplitURL(text).Target) > 1:
+		return "", "remove the path: a host is only a name, such as www.example.com"
 	case !ok && strings.Contains(text, "://"):
 		return "", "remove the scheme: a host such as www.example.com covers both http and https"
 	case !ok && strings.HasPrefix(text, "*."):

@@ -16,7 +16,7 @@ async function request(path, body, signal) {
     throw signal?.aborted ? error : new NoResponse();
   });
   if (response.ok) return response;
-  const refusal = new Refusal(response.status, await response.json().catch(() => ({})), body);
+  const refusal = new Refusal(response.status, await response.json().catch(() => ({})));
   if (response.status === 401) dispatchEvent(new CustomEvent("unauthorized", { detail: refusal.message }));
   throw refusal;
 }

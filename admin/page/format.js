@@ -57,6 +57,7 @@ export const period = (from, to) =>
 export const some = (separator, ...parts) => parts.filter(Boolean).join(separator);
 
 export const capital = (/** @type {string} */ text) => text.charAt(0).toUpperCase() + text.slice(1);
+export const sentence = (/** @type {string} */ text) => capital(text) + ".";
 export const lines = (/** @type {string} */ text) => text.split("\n").map((line) => line.trim()).filter(Boolean);
 
 /**

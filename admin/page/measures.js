@@ -3,7 +3,7 @@ import { api, repeat, wasRefused } from "./api.js";
 import {
   at, button, fieldsOf, formAt, labelOf, link, make, passFocus, query, show, showList, titled, warning,
 } from "./dom.js";
-import { capital, count, seconds, some } from "./format.js";
+import { capital, count, seconds, sentence, some } from "./format.js";
 import { report } from "./notice.js";
 import { age, may, session, whyMissing } from "./session.js";
 
@@ -79,11 +79,9 @@ async function apply(values) {
   const filled = Object.entries(values).filter(([, value]) => value.trim());
   const order = /** @type {API.MeasureOrder} */ (/** @type {unknown} */ (Object.fromEntries(filled)));
   /** @type {API.Measures} */
-  const { measures: [measure] } = await api("measures", { ...order, dry_run: true }, session.visit.signal);
-  const { agent } = measure;
-  const note = agent?.includes("*") === false &&
-    `Only exactly this user agent is blocked. To block all that contain it, use *${agent}*.`;
-  if (!confirm(some("\n", `Apply for ${order.for}: ${textOf(measure)}?`, note))) return;
+  const { measures: [measure], warnings = [] } = await api("measures", { ...order, dry_run: true }, session.visit.signal);
+  const duration = at("measure-form").querySelector("[name=for] :checked")?.textContent;
+  if (!confirm(some("\n", `Apply for ${duration}: ${textOf(measure)}?`, ...warnings.map(sentence)))) return;
   await send(order);
   formAt("measure-form").reset();
   formChanged();

@@ -1,7 +1,7 @@
 // The screen Nodes: versions, cache use, certificates, and the buttons that move traffic.
 import { api, pause, repeat } from "./api.js";
 import { button, make, quiet, section, show, span, titled } from "./dom.js";
-import { absenceText, bytes, clock, seconds, some, whole } from "./format.js";
+import { absenceText, bytes, clock, seconds, sentence, some, whole } from "./format.js";
 import { gauge } from "./plot.js";
 import { age, ago, may, session, whyMissing } from "./session.js";
 
@@ -70,7 +70,7 @@ function tierTable(nodes, title, field) {
 /** @param {API.Overview} overview */
 function draw(overview) {
   const columns = [
-    "Node", "PoP|wide l", "State|l wrap", "Version|wide l", "Configuration|wider l", "Connections|wide", "Uptime",
+    "Node", "PoP|wide l", "State|l wrap words", "Version|wide l", "Configuration|wider l", "Connections|wide", "Uptime",
   ];
   if (may("drain")) columns.push("Traffic");
   const rows = overview.nodes.map((node) => nodeRow(overview, node));
@@ -98,7 +98,13 @@ export const nodes = {
     certificates = undefined;
   },
   buttons: {
-    takeOut: (target) => confirm(`Remove ${target} from DNS answers?`) && api("nodes", { action: "out", target }),
+    async takeOut(target) {
+      const change = { action: "out", target };
+      /** @type {API.Nodes} */
+      const { warnings = [] } = await api("nodes", { ...change, dry_run: true });
+      const question = some("\n", `Remove ${target} from DNS answers?`, ...warnings.map(sentence));
+      if (confirm(question)) await api("nodes", change);
+    },
     putIn: (target) => api("nodes", { action: "in", target }),
     drain: (name) => confirm(`Drain ${name} and send its clients to other nodes?`) && api("drain", {}),
     undrain: () => api("undrain", {}),

@@ -1,6 +1,6 @@
 // Shows one message at a time: below the field that it concerns, in its form, or at the top of the window.
 import { all, at, labelOf, make, show, span } from "./dom.js";
-import { capital, clipped } from "./format.js";
+import { capital } from "./format.js";
 import { session } from "./session.js";
 
 /** A Refusal is the API's response to a request that failed. */
@@ -8,27 +8,16 @@ export class Refusal extends Error {
   /**
    * @param {number} status
    * @param {Partial<API.Problem>} problem
-   * @param {unknown} body of the request
    */
-  constructor(status, problem, body) {
+  constructor(status, problem) {
     super(problem.detail ?? `status ${status}`);
     this.status = status;
-    this.fields = (problem.errors ?? []).map(({ field, detail }) => ({ field, text: withEntry(field, detail, body) }));
+    this.fields = problem.errors ?? [];
   }
 
   get isTemporary() {
     return this.status >= 500 || this.status === 429;
   }
-}
-
-/**
- * withEntry quotes the entry of a list that an error is about, such as urls[2], unless the error does.
- * @type {(path: string, detail: string, body: unknown) => string}
- */
-function withEntry(path, detail, body) {
-  if (!path.endsWith("]") || detail.startsWith('"')) return detail;
-  const entry = path.match(/\w+/g)?.reduce((value, name) => Object(value)[name], body);
-  return `"${clipped(String(entry), 60)}": ${detail}`;
 }
 
 /**
@@ -77,7 +66,7 @@ export function report(error, form = formOfScreen()) {
   const errors = error instanceof Refusal ? error.fields : [];
   const field = errors.length ? fieldFor(errors[0].field, form) : undefined;
   const title = field ? labelOf(field).firstChild?.textContent?.split(",")[0].trim() : capital(error.message);
-  const texts = errors.map((e) => e.text).filter((text) => field || !error.message.includes(text));
+  const texts = errors.map((e) => e.detail).filter((text) => field || !error.message.includes(text));
   const lines = texts.map((text) => span("line", capital(text) + "."));
   notify(span("failure", lines.length ? make("b", {}, title) : title + ".", lines), form, field);
 }

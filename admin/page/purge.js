@@ -4,7 +4,7 @@ import {
   at, button, fieldsOf, formAt, heading, labelOf, link, make, onPhone, passFocus, quiet, show, showList, span, table,
   titled, valuesOf, warning,
 } from "./dom.js";
-import { capital, clipped, clock, count, lines, some, whole } from "./format.js";
+import { capital, clipped, clock, count, sentence, some, whole } from "./format.js";
 import { report } from "./notice.js";
 import { ago, go, may, session, stay, whyMissing } from "./session.js";
 
@@ -22,6 +22,7 @@ function targetsOf({ kind, targets = [], targets_total: total, host }) {
 }
 
 const nameOf = (/** @type {API.Receipt} */ receipt) => `${receipt.mode} purge of ${targetsOf(receipt)}`;
+const warningsOf = (/** @type {API.Receipt} */ { warnings = [] }) => warnings.map((text) => warning(sentence(text)));
 const isApplied = (/** @type {string} */ state) => state === "applied" || state === "swept";
 
 /** @param {API.Receipt} receipt */
@@ -71,7 +72,7 @@ at("purge-form").oninput = formChanged;
 function requestBody() {
   const { kind, host, targets, mode, reason } = valuesOf(formAt("purge-form"));
   if (kind === "all") return { all: true, mode, reason };
-  return { [kind]: kind === "groups" ? { host, names: lines(targets) } : lines(targets), mode, reason };
+  return { [kind]: kind === "groups" ? { host, names: targets } : targets, mode, reason };
 }
 
 /** preview offers a button that makes exactly the purge that was previewed. */
@@ -85,7 +86,7 @@ async function preview() {
   const matches = some(" ", `${count(memory, "response")} in memory`, disk && `and about ${whole(disk)} on disk`);
   const name = nameOf(receipt);
   show("preview", make("p", {}, `On this node, a ${name} matches ${matches}.`), targetList(receipt),
-    receipt.warning && warning(capital(receipt.warning) + "."), receipt.note && quiet(receipt.note),
+    warningsOf(receipt), receipt.note && quiet(receipt.note),
     button("Purge on all nodes", "purge", JSON.stringify({ body, name }), "primary"));
   at("preview").scrollIntoView({ block: "nearest" });
 }
@@ -125,7 +126,7 @@ function drawReceipt(receipt) {
     time && clock(time), counts?.memory, counts?.disk,
   ]);
   show("receipt", heading(capital(nameOf(receipt)), result),
-    receipt.warning && warning(capital(receipt.warning) + "."), targetList(receipt),
+    warningsOf(receipt), targetList(receipt),
     table("State on each node", ["Node", "State|l", "At|wide", "In memory", "On disk only"], rows),
     receipt.left && quiet("A stopped node applies the purge when it returns and reaches the others."),
     receipt.note && quiet(capital(receipt.note) + "."));

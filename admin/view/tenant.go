@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// hidden replaces the name of an origin or endpoint, which may be another site's, or of another token.
-	hidden = "(hidden)"
+	// Hidden replaces the name of an origin or endpoint, which may be another site's, or of another token.
+	Hidden = "(hidden)"
 	// Tails for some hosts get at most half of a node's watches, and those for the same hosts an eighth. A watch
 	// outlasts its stream, so the limits on streams do not suffice.
 	tenantWatchesMax     = watchesMax / 2
@@ -55,7 +55,7 @@ func (e *Entry) forTenant() Entry {
 		Referrer: e.Referrer, Origin: hide(e.Origin), FetchMS: e.FetchMS, Tries: e.Tries, Abandoned: e.Abandoned,
 	}
 	for _, try := range e.TryList {
-		own.TryList = append(own.TryList, Attempt{Endpoint: hidden, Status: try.Status, Error: try.Error, MS: try.MS})
+		own.TryList = append(own.TryList, Attempt{Endpoint: Hidden, Status: try.Status, Error: try.Error, MS: try.MS})
 	}
 	return own
 }
@@ -64,7 +64,7 @@ func hide(name string) string {
 	if name == "" {
 		return ""
 	}
-	return hidden
+	return Hidden
 }
 
 // A Tenant is a token that may not read the configuration.
@@ -106,7 +106,7 @@ func (n *NodeExplanation) forTenant(t Tenant) NodeExplanation {
 	if isOwnKey {
 		own.Key = n.Key[:1] // the other lines may hold values from the configuration
 	} else if len(n.Key) > 0 {
-		own.Key = []string{hidden}
+		own.Key = []string{Hidden}
 	}
 	if n.Copy != nil {
 		own.Copy = new(*n.Copy)
@@ -117,7 +117,7 @@ func (n *NodeExplanation) forTenant(t Tenant) NodeExplanation {
 	for _, p := range n.Purges {
 		if p.Actor != t.Name {
 			kind, _, _ := strings.Cut(p.What, " ")
-			p = Purge{Time: p.Time, Actor: hidden, What: kind, Soft: p.Soft}
+			p = Purge{Time: p.Time, Actor: Hidden, What: kind, Soft: p.Soft}
 		}
 		own.Purges = append(own.Purges, p)
 	}

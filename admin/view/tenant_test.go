@@ -11,7 +11,7 @@ func TestTenantSeesOnlyItsOwnRequestsAndFields(t *testing.T) {
 		{Host: "own.test:8443", Origin: "other", SharedWith: "7", Why: "cache.bypass is set at sites/other.yaml:3"},
 	}}
 	got := answer.forTenant([]string{"own.test"})
-	want := tailResponse{Entries: []Entry{{Host: "own.test:8443", Origin: hidden, Why: "cache.bypass is set"}}}
+	want := tailResponse{Entries: []Entry{{Host: "own.test:8443", Origin: Hidden, Why: "cache.bypass is set"}}}
 	if fmt.Sprint(got) != fmt.Sprint(want) {
 		t.Errorf("got  %+v\nwant %+v", got, want)
 	}

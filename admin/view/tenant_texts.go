@@ -69,7 +69,7 @@ var (
 func ReasonForTenant(text string) string {
 	parts := reasonParts.FindStringSubmatch(text)
 	if parts == nil {
-		return hidden
+		return Hidden
 	}
 	before, cause, after := parts[1], parts[2], parts[3]
 	if shown := tenantCause.FindStringSubmatch(cause); shown != nil {

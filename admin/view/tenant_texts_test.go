@@ -10,9 +10,9 @@ func TestTenantReadsOnlyListedTexts(t *testing.T) {
 	for text, want := range map[string]string{
 		"":                                "",
 		"not authorised by origin other":  "not authorised",
-		"a new text about /etc/edge/file": hidden,
-		"address not allowed by other":    hidden,
-		"two\nlines":                      hidden,
+		"a new text about /etc/edge/file": Hidden,
+		"address not allowed by other":    Hidden,
+		"two\nlines":                      Hidden,
 
 		"status 404, a new text (cookie a)":                 "status 404, (hidden) (cookie a)",
 		"not stored last time (status 503), 1m3s ago":       "not stored last time (status 503), 1m3s ago",
@@ -28,7 +28,7 @@ func TestTenantReadsOnlyListedTexts(t *testing.T) {
 		Image: "WebP: not made yet; the last attempt failed: fork/exec /opt/other/edge",
 	}
 	own := n.forTenant(Tenant{Covers: func(string) bool { return true }})
-	checkEqual(t, "action, note and target", own.Action+own.Note+own.Target, hidden)
+	checkEqual(t, "action, note and target", own.Action+own.Note+own.Target, Hidden)
 	checkEqual(t, "image", own.Image, "WebP: not made yet; the last attempt failed")
 }
 

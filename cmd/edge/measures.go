@@ -57,12 +57,7 @@ Examples:
 
 // Run orders the measure.
 func (c *blockCmd) Run() error {
-	agent := string(c.Agent)
-	err := c.order(measure.Target{Kind: measure.Block, Host: c.Host, Client: c.Client, Agent: agent})
-	if err == nil && !c.End && agent != "" && !strings.Contains(agent, "*") {
-		printError(fmt.Sprintf("only a User-Agent that is exactly %q is blocked: to block all that contain it, use --agent '*%s*'", agent, agent))
-	}
-	return err
+	return c.order(measure.Target{Kind: measure.Block, Host: c.Host, Client: c.Client, Agent: string(c.Agent)})
 }
 
 type maintenanceCmd struct {
@@ -114,7 +109,7 @@ func (f *measureFlags) order(target measure.Target) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", target.Kind, err)
 	}
-	resp.printOtherNames()
+	resp.printWarnings()
 	if f.End {
 		fmt.Println("ended:", m)
 	}

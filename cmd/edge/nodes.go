@@ -169,6 +169,7 @@ func (c *nodeChangeArgs) run(action string, stdout io.Writer) error {
 	if err := c.callWith(request, &list); err != nil {
 		return fmt.Errorf("nodes %s: %w", action, err)
 	}
+	printWarnings(list.Warnings)
 	_, err = fmt.Fprint(stdout, nodeChangeResult(action, c.Target, list.Nodes))
 	return err
 }

@@ -161,15 +161,15 @@ func TestPurgeLists(t *testing.T) {
 		{"blank lines, spaces and remarks", "# new logo\n\n  " + a + "\t\n" + b + " # and this\n", purgeCmd{}, []string{a, b}},
 		{"quotes", `"` + a + "\"\n\"" + b + `"`, purgeCmd{}, []string{a, b}},
 		{"quotes and commas", `"` + a + "\",\n\"" + b + `",`, purgeCmd{}, []string{a, b}},
-		{"a row", a + ", " + b, purgeCmd{}, []string{a + ",", a, b}},
+		{"a row", a + ", " + b, purgeCmd{}, []string{a, b}},
 		{"a row in quotes", `"` + a + `","` + b + `"`, purgeCmd{}, []string{a, b}},
-		{"a row without spaces", strings.Repeat(a+";", 3) + b, purgeCmd{}, []string{a, a, a, b}},
+		{"a row without spaces", strings.Repeat(a+";", 3) + b, purgeCmd{}, []string{strings.Repeat(a+";", 3) + b, a, a, a, b}},
 		{"a comma that may be the URL's", a + ",", purgeCmd{}, []string{a + ",", a}},
 		{"a URL in a URL", "http://a/200,http://b/x", purgeCmd{}, []string{"http://a/200,http://b/x", "http://a/200", "http://b/x"}},
 		{"commas of its own, or another column", "http://a/w_1,h_2/x;y?a,b", purgeCmd{}, []string{"http://a/w_1,h_2/x;y?a,b", "http://a/w_1"}},
 		{"another column", a + ",200\n" + b + ";200", purgeCmd{}, []string{a + ",200", a, b + ";200", b}},
 		{"hosts in a row", "\ufeffa.example, b.example;c.example", purgeCmd{Host: true}, []string{"a.example", "b.example", "c.example"}},
-		{"groups have any text", "\ufeff#1, large\r\n two \r\n", purgeCmd{Group: "a"}, []string{"#1, large", "two"}},
+		{"groups have any text", "\ufeff#1, large\r\n two \r\n", purgeCmd{Group: "a"}, []string{"#1, large", "#1", "large", "two"}},
 	} {
 		tt.cmd.Targets = []string{"-"}
 		got, err := tt.cmd.readTargets(strings.NewReader(tt.list))
@@ -190,11 +190,12 @@ func TestPurgeCommandFails(t *testing.T) {
 	}{
 		{"nothing named", purgeCmd{}, "", nil, exitUsage, "URLs, - to read them from standard input, or --all"},
 		{"targets beside all", purgeCmd{All: true, Targets: []string{"https://a/"}}, "", nil, exitUsage, "--all takes no targets"},
+		{"an empty variable", purgeCmd{Targets: []string{""}, Group: "a"}, "", nil, exitUsage, "nothing to purge"},
 		{"a timeout too long", purgeCmd{All: true, Timeout: time.Hour}, "", nil, exitUsage, "--timeout"},
 		{"a URL that is none", purgeCmd{Targets: []string{"https://a/", "https://a/#b"}}, "", nil, exitUsage, "https://a/#b: remove the fragment"},
 		{"a terminal escape", purgeCmd{Targets: []string{"https://a/\x1b[2J#b"}}, "", nil, exitUsage, "https://a/%1B[2J#b: "},
 		{"a pattern that reverses text", purgeCmd{Targets: []string{"http://a/\u202e/*"}}, "", nil, exitUsage, "http://a/%E2%80%AE/*: "},
-		{"a host of groups that is none", purgeCmd{Targets: []string{"x"}, Group: "https://a/b"}, "", nil, exitUsage, "groups.host: remove the scheme"},
+		{"a host of groups that is none", purgeCmd{Targets: []string{"x"}, Group: "https://a/b"}, "", nil, exitUsage, "groups.host: remove the path"},
 		{"after some that were purged", purgeCmd{Targets: []string{"-"}, Host: true}, numberedLines(256, "h%d") + "a/b", nil, exitUsage, "failed after purging 256 targets|a/b: "},
 		{"a line too long", purgeCmd{Targets: []string{"-"}}, strings.Repeat("x", 1<<17), nil, exitUsage, "longer than"},
 		{"an encoding that is none of URLs", purgeCmd{Targets: []string{"-"}}, "http://a/1\nhttp://a/\xfc\n", nil, exitFailed, "standard input:2: "},

@@ -97,7 +97,11 @@ func (o Order) Parse() (Measure, error) {
 	case o.Kind != Block && client+agent != "":
 		return m, errors.New("only a block takes a client or a user agent")
 	case o.Kind == Block && (client == "" || strings.HasSuffix(client, "/0")) && strings.Trim(agent, "*") == "":
-		return m, errors.New("a block needs an address or a user agent that does not match everyone: use maintenance to close a host")
+		const advice = "matches everyone: a block needs an address or a user agent; use maintenance to close a host"
+		if client == "" && agent != "" {
+			return m, typed.Invalid("agent", agent, advice)
+		}
+		return m, typed.Invalid("client", client, advice)
 	case o.End == (o.For != ""):
 		return m, errors.New("give either a duration (--for 1h) or --end")
 	case o.End:
