@@ -111,7 +111,7 @@ func TestPageForStandaloneDNS(t *testing.T) {
 	p.awaitText("#notice", `"<img/src=x>" is not a valid address`)
 	p.await("$('#locate [name=address]').ariaInvalid === 'true'")
 	p.explainClient(" 213.87.0.1 ")
-	p.awaitText("#location", `RU EU[^]*A 192\.0\.2\.1\n[^]*site fra: number 1: \d+ km via Moscow`)
+	p.awaitText("#location", `RU, Europe[^]*A 192\.0\.2\.1\n[^]*site fra: number 1: \d+ km via Moscow`)
 	for _, width := range []int64{390, 720, 1440} {
 		p.must(nil, chromedp.Do(p.ctx, chromedp.EmulateViewport(width, 900)))
 		p.await(fmt.Sprintf("innerWidth === %d && visible('html, .scroll').every((e) => e.scrollWidth <= e.clientWidth) && contrast() >= 4.5", width))
@@ -121,7 +121,7 @@ func TestPageForStandaloneDNS(t *testing.T) {
 	p.awaitColour("Japan", "fra")
 	p.awaitText("#location", "zone-eu.cdn.example")
 	n.kill()
-	p.awaitText("#notice", "does not respond")
+	p.awaitText("#offline", "No data arrives from the node")
 }
 
 func TestPageForClusteredDNS(t *testing.T) {
@@ -144,9 +144,15 @@ func TestPageForClusteredDNS(t *testing.T) {
 		queryFromSubnet(t, n.https, japaneseNetwork)
 	}
 	p.awaitText("#dns-sites", `nrt\savailable\s\d+\s2\s100 %`)
-	p.openScreen("nodes")
-	p.focusAndPressEnter("[data-action=takeOut][value=nrt-1]")
-	p.awaitText("#node-list", "out of DNS")
-	p.openScreen("dns")
+	p.explainClient(japaneseNetwork)
+	p.awaitText("#location", `JP, Asia[^]*A 10\.0\.0\.2`)
+	edge(t, "nodes", "out", "nrt-1", "--data", fra.dataDir)
 	p.awaitColour("Japan", "fra")
+	p.awaitText("#location", `A 192\.0\.2\.1`)
+
+	p.openScreen("nodes")
+	p.eval("window.asked = '', window.confirm = (question) => { asked = question; return true; }")
+	p.focusAndPressEnter("[data-action=takeOut][value=fra-1]")
+	p.await("asked.includes('No running node remains in DNS')")
+	p.awaitText("#node-list", "out of DNS[^]*out of DNS")
 }

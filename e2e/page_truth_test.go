@@ -43,7 +43,7 @@ func (p *pageTab) awaitFieldError(name, pattern string) {
 
 func (p *pageTab) testPeriods() {
 	p.get(p.t, 0, "/a/page")
-	p.awaitText("#figures", `Hit ratio\s+0 % of requests\s+last 5 minutes`)
+	p.awaitText("#figures", `Hit ratio\s+0 % of requests\s+last \d+ (s|min)`)
 	p.awaitText("#hosts h2", "last 10 seconds")
 	p.awaitText("#node-traffic tbody", `\nb\s+serving\s+0\s+–`)
 
@@ -138,7 +138,7 @@ func (p *pageTab) testAbsentNodes() {
 	p.awaitInView("#offline", "No data arrives from node a")
 	p.await("!/No problems|of 2 answer\\b/.test(text('main'))")
 	p.openScreen("history?range=3h")
-	p.awaitText("#notice", "does not respond")
+	p.await("!text('#past') && text('#offline') && !text('#notice')")
 	p.nodes[0].start(p.t)
 	p.awaitText("#past", "Server errors")
 	p.await("!text('#notice') && !text('#offline')")

@@ -3,7 +3,7 @@ import { clearRetried, Refusal, report, reportRetried } from "./notice.js";
 import { session } from "./session.js";
 
 /** NoResponse is the error of a request that got no response. The node may still have carried it out. */
-export class NoResponse extends Error {
+class NoResponse extends Error {
   message = "the node does not respond";
 }
 
@@ -37,6 +37,12 @@ export const api = async (path, body, signal) => (await request(path, body, sign
  */
 export const wasRefused = (error) => error instanceof Refusal && error.status < 500;
 
+/**
+ * mayPass reports whether a request that failed may succeed when it is repeated.
+ * @param {unknown} error
+ */
+export const mayPass = (error) => error instanceof NoResponse || (error instanceof Refusal && error.isTemporary);
+
 export const pause = (/** @type {number} */ ms) => new Promise((done) => setTimeout(done, ms));
 
 /**
@@ -50,7 +56,7 @@ export async function repeat(step) {
       await step(signal);
     } catch (error) {
       if (error instanceof Refusal && !error.isTemporary) return report(error);
-      if (error instanceof Refusal) reportRetried(error);
+      reportRetried(error);
     }
     await pause(1000);
   }

@@ -3,13 +3,18 @@ import { api, repeat } from "./api.js";
 import { at, eachOnALine, facts, fieldsOf, formAt, heading, make, query, show, span, titled, warning } from "./dom.js";
 import { capital, percent, some, sum, whole } from "./format.js";
 import { worldMap } from "./map.js";
-import { clearRetried, Refusal, reportRetried } from "./notice.js";
+import { clearRetried, Refusal } from "./notice.js";
 import { key } from "./plot.js";
 import { drawConfigWarnings } from "./problems.js";
 import { go, session } from "./session.js";
 
 /** @type {API.World | undefined} The latest assignment of countries to PoPs. */
 let world;
+
+/** @type {Record<string, string | undefined>} */
+const continents = {
+  AF: "Africa", AN: "Antarctica", AS: "Asia", EU: "Europe", NA: "North America", OC: "Oceania", SA: "South America",
+};
 
 /** @typedef {Map<string | undefined, string>} Colours The classes of each PoP. */
 
@@ -18,9 +23,7 @@ async function loadWorld(name, signal) {
   try {
     return await api("locate/countries?" + query({ name }), undefined, signal);
   } catch (error) {
-    if (!(error instanceof Refusal)) {
-      reportRetried(error);
-    } else if (error.status === 422) { // the node is no name server
+    if (error instanceof Refusal && error.status === 422) { // the node is no name server
       world = undefined;
       at("locate").hidden = true;
     }
@@ -29,8 +32,8 @@ async function loadWorld(name, signal) {
   }
 }
 
-/** @type {(params: Record<string, string>, resumed: boolean) => Promise<void>} */
-async function enter({ name, address = "" }, resumed) {
+/** @type {(params: Record<string, string>, resumed: boolean) => void} */
+function enter({ name, address = "" }, resumed) {
   const fields = fieldsOf("locate");
   if (!resumed) {
     fields.address.value = address;
@@ -53,8 +56,8 @@ async function enter({ name, address = "" }, resumed) {
     isFirst = false;
     drawWorld();
   });
-  if (!address || at("location").hasChildNodes()) return;
-  drawLocation(await api("locate?" + query({ address, name }), undefined, session.visit.signal));
+  if (!address) return;
+  repeat(async (signal) => drawLocation(await api("locate?" + query({ address, name }), undefined, signal)));
 }
 at("dns-names").onchange = () => formAt("locate").requestSubmit();
 
@@ -124,7 +127,7 @@ function drawTables({ sites, countries, warnings = [] }, colours) {
 /** @param {API.Location} location */
 function drawLocation({ address, name, place, network, scope, records, ttl, reasons }) {
   const point = place.has_point && `${place.point.Latitude.toFixed(2)},${place.point.Longitude.toFixed(2)}`;
-  const where = some(" ", place.site && "PoP " + place.site, place.country, place.continent,
+  const where = some(", ", place.site && "PoP " + place.site, place.country, continents[place.continent ?? ""],
     place.asn && "AS" + place.asn, point);
   const answers = records.map((record) => record.split("\t").slice(3).join(" "));
   show("location", heading(address, name), facts([
@@ -136,7 +139,7 @@ function drawLocation({ address, name, place, network, scope, records, ttl, reas
 
 /** @type {import("./session.js").Screen} */
 export const dns = {
-  scope: "read",
+  scopes: ["read"],
   enter,
   resize: drawWorld,
   forget() {

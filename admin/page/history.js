@@ -87,6 +87,8 @@ function summary(report) {
       figure("Requests", whole(report.requests)), figure("Hit ratio", hitRatio(report)),
       figure("Client errors", whole(report.status_4xx)), figure("Server errors", whole(report.status_5xx)),
       figure("Sent", bytes(report.bytes)), report.peer_bytes > 0 && figure("Sent to peers", bytes(report.peer_bytes))),
+    !report.requests && session.me?.hosts &&
+      quiet("A site's traffic counts under its first name. If this token lacks that name, it sees none."),
     gaps);
 }
 
@@ -176,6 +178,7 @@ function drawReport(report) {
 
 /** @type {import("./session.js").Screen} */
 export const history = {
+  scopes: ["read", "history"],
   enter,
   snapshot: true,
   resize: drawPastPlots,

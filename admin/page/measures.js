@@ -13,12 +13,20 @@ const textOf = ({ kind, client, agent, host, except }) => some(" ",
 
 /**
  * blockLink leads to the form. A client chooses its user agent, and with a * in it would choose who else is blocked.
- * @type {(value: string | undefined, field?: string) => Element | string}
+ * A token for some hosts must name one of them.
+ * @type {(value: string | undefined, field: string, host?: string) => Element | string}
  */
-export function blockLink(value, field = "client") {
+export function blockLink(value, field, host) {
   if (!value || value.includes("*") || !may("measures")) return "";
   const pattern = value.replace(/…$/, "*"); // lists keep only the beginning of a very long user agent
-  return make("a", { href: "#measures?" + query({ [field]: pattern }), "aria-label": "Block " + value }, "Block");
+  const href = "#measures?" + query({ [field]: pattern, host: session.me?.hosts && host });
+  return make("a", { href, "aria-label": "Block " + value }, "Block");
+}
+
+/** onlyHost returns the host of a token that covers no other, or "". */
+function onlyHost() {
+  const [host = "", other] = session.me?.hosts ?? [];
+  return other || host.includes("*") ? "" : host;
 }
 
 /** @param {API.Overview} overview */
@@ -33,8 +41,8 @@ export function drawInForce({ measures = [] }) {
 function formChanged() {
   const { kind, client, agent, host } = fieldsOf("measure-form");
   const isBlock = kind.value === "block";
-  host.required = !isBlock;
-  host.placeholder = isBlock ? "all" : "www.example.com";
+  host.required = !isBlock || !!session.me?.hosts;
+  host.placeholder = host.required ? session.me?.hosts?.[0] ?? "www.example.com" : "all";
   for (const field of [client, agent]) {
     field.disabled = !isBlock;
     labelOf(field).hidden = !isBlock;
@@ -91,12 +99,14 @@ async function apply(values) {
 
 /** @type {import("./session.js").Screen} */
 export const measures = {
-  enter({ client = "", agent = "" }, resumed) {
+  scopes: ["read", "measures"],
+  enter({ client = "", agent = "", host = onlyHost() }, resumed) {
     at("measure-form").hidden = !may("measures");
     if (!may("measures")) report(new Error(whyMissing("measures")));
     if (!resumed) {
       fieldsOf("measure-form").client.value = client;
       fieldsOf("measure-form").agent.value = agent;
+      fieldsOf("measure-form").host.value = host;
       formChanged();
     }
     repeat(async (signal) => showList("measure-list", measureTable(await api("measures", undefined, signal))));

@@ -85,7 +85,7 @@ function draw(overview) {
 
 /** @type {import("./session.js").Screen} */
 export const nodes = {
-  scope: "read",
+  scopes: ["read"],
   draw,
   enter() {
     repeat(async (signal) => {

@@ -72,11 +72,12 @@ export function report(error, form = formOfScreen()) {
 }
 
 /**
- * reportRetried shows the error of a request that is repeated. It does not replace the error of an action.
+ * reportRetried shows the refusal of a request that is repeated. It does not replace the error of an action.
+ * A lost connection has its own notice.
  * @param {unknown} error
  */
 export function reportRetried(error) {
-  if (!(error instanceof Error) || isUnwanted(error) || at("notice").querySelector(".failure")) return;
+  if (!(error instanceof Refusal) || isUnwanted(error) || at("notice").querySelector(".failure")) return;
   notify(span("retried", capital(error.message) + "."));
 }
 

@@ -1,11 +1,11 @@
 // The screen Now: the traffic of the last five minutes.
 import { heading, link, make, quiet, show, showList, titled } from "./dom.js";
-import { bytes, capital, fromCache, millis, percent, rate, short, sum, whole } from "./format.js";
+import { bytes, capital, fromCache, millis, percent, rate, seconds, short, sum, whole } from "./format.js";
 import { answering, nodeState } from "./nodes.js";
 import { drawPlots } from "./now-plots.js";
 import { endpointFigures, endpointState } from "./origins.js";
 import { gauge, spark } from "./plot.js";
-import { may, whyMissing } from "./session.js";
+import { age, may, whyMissing } from "./session.js";
 import { fetchList } from "./top.js";
 
 /** @type {(name: string, value: string, unit: string, period?: string, className?: string) => Element} */
@@ -13,9 +13,18 @@ const figure = (name, value, unit, period, className) => make("div", {},
   make("dt", {}, name), make("dd", { class: className }, value, " ", make("small", {}, unit)),
   make("dd", { class: "period" }, period));
 
+/**
+ * longPeriod is shorter than five minutes if all nodes have started since.
+ * @param {API.Overview} overview
+ */
+function longPeriod({ nodes }) {
+  const uptime = Math.max(...nodes.map(({ state }) => state ? age(state.started) : 0));
+  return "last " + (uptime < 300 ? seconds(uptime) : "5 minutes");
+}
+
 /** @param {API.Overview} o */
 function drawFigures(o) {
-  const [recent, longer] = ["last 10 seconds", "last 5 minutes"];
+  const [recent, longer] = ["last 10 seconds", longPeriod(o)];
   const hasManyErrors = o.errors_last_minute > .01 * 60 * o.requests_per_second;
   show("figures",
     figure("Requests", rate(o.requests_per_second), "per second", recent),
@@ -49,7 +58,7 @@ function drawNodes(overview) {
   ];
   if (overview.nodes.some((node) => node.state?.uplink_load !== undefined)) columns.push("Uplink");
   const rows = overview.nodes.map((node) => [link("nodes", {}, node.name), nodeState(node), ...nodeFigures(node)]);
-  show("node-traffic", titled("Nodes", answering(overview) + "; hit ratio of the last 5 minutes", columns, rows));
+  show("node-traffic", titled("Nodes", answering(overview) + "; hit ratio of the " + longPeriod(overview), columns, rows));
 }
 
 /** @param {API.LiveHost} host */
@@ -73,7 +82,7 @@ function drawOrigins({ endpoints }) {
 
 /** @type {import("./session.js").Screen} */
 export const now = {
-  scope: "read",
+  scopes: ["read"],
   wants: () => ({ lists: may("requests") && "fetches" }),
   draw(overview) {
     drawFigures(overview);

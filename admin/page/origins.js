@@ -75,4 +75,4 @@ function draw({ nodes, endpoints }) {
 }
 
 /** @type {import("./session.js").Screen} */
-export const origins = { scope: "read", wants: () => ({ by_node: true }), draw };
+export const origins = { scopes: ["read"], wants: () => ({ by_node: true }), draw };

@@ -1,6 +1,6 @@
 // What stands above every screen: problems, stopped nodes, and warnings about the configuration.
 import { link, make, quiet, show, span } from "./dom.js";
-import { absenceText, capital, clock, count, date, minute, seconds, some } from "./format.js";
+import { absenceText, capital, count, date, minute, seconds, some } from "./format.js";
 import { age, ago, may, session } from "./session.js";
 
 const terminalAdvice = /; (see edge logs --status 5xx|if other nodes reach it, run edge nodes out \S+)$/;
@@ -58,13 +58,10 @@ function noProblems(nodes) {
 }
 
 /** @type {(overview: API.Overview, isStale: boolean) => void} */
-export function drawProblems({ problems, nodes, time }, isStale) {
-  const name = nodes.find((node) => node.self)?.name;
-  show("offline", isStale && [make("b", {}, `No data arrives from node ${name}.`),
-    ` This page shows the state of ${clock(time)}. To see the present state, open the dashboard of another node.`]);
+export function drawProblems({ problems, nodes }, isStale) {
   const isNow = session.screen === "now";
   show("problems", problems.length ? make("ul", {}, problems.map(item)) : isNow && !isStale && noProblems(nodes),
-    isNow && stoppedNodes(nodes));
+    (isNow || session.screen === "dns") && stoppedNodes(nodes));
 }
 
 /**

@@ -135,6 +135,10 @@ function drawReceipt(receipt) {
 /** @type {(params: Record<string, string>, resumed: boolean) => Promise<void>} */
 async function enter({ id, url }, resumed) {
   const mayPurge = may("purge") || may("purge:all");
+  for (const option of fieldsOf("purge-form").kind.querySelectorAll("option")) {
+    option.hidden = option.disabled = !may(option.value === "all" ? "purge:all" : "purge");
+  }
+  if (!may("purge")) fieldsOf("purge-form").kind.value = "all";
   at("purge-form").hidden = !mayPurge;
   if (!mayPurge) report(new Error(whyMissing("purge")));
   if (url && !resumed) fieldsOf("purge-form").targets.value = url;
@@ -158,6 +162,7 @@ async function enter({ id, url }, resumed) {
 
 /** @type {import("./session.js").Screen} */
 export const purge = {
+  scopes: ["read", "purge", "purge:all"],
   enter,
   forms: {
     "purge-form"() {

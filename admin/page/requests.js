@@ -54,6 +54,7 @@ const hasFailed = (/** @type {API.LoggedRequest} */ r) => r.status >= 500 && r.k
 /** @param {API.LoggedRequest} r */
 function outcome(r) {
   if (r.abandoned) return "abandoned";
+  if (r.shared) return "shared";
   return hasFailed(r) ? "error" : r.kind;
 }
 
@@ -76,7 +77,8 @@ function row(r, index) {
 /** @param {API.LoggedRequest} r */
 const details = (r) => facts([
   ["Request", `${r.method} ${r.scheme}://${r.host}${r.target} ${r.protocol}`], ["ID", r.id], ["Trace", r.trace],
-  ["Client", [some(", ", r.client, r.user_agent), " ", blockLink(r.client)]], ["Referrer", r.referer],
+  ["Client", [some(", ", r.client, r.user_agent), " ", blockLink(r.client, "client", r.host)]],
+  ["Referrer", r.referer],
   ["Response", some(", ", r.status, `${bytes(r.bytes)} in ${millis(r.ms)} from ${r.node}`, r.aborted && "aborted")],
   ["Cache", some(": ", outcome(r), r.why)],
   ["Fetch", r.origin && `origin ${r.origin}, ${millis(r.fetch_ms)}`],
@@ -101,7 +103,7 @@ at("tail").addEventListener("focusin", () => drawTail(true, tail.opened));
 
 /** @type {import("./session.js").Screen} */
 export const requests = {
-  scope: "requests",
+  scopes: ["requests"],
   wants: ({ host }) => ({ host, lists: "fetches,requests,bytes,errors,reasons,clients,client-bytes,agents,referrers" }),
   draw: (overview) => drawTop(overview, tail.isNarrow),
   enter,

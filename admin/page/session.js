@@ -4,7 +4,7 @@ import { seconds } from "./format.js";
 
 /**
  * @typedef {object} Screen
- * @property {string} [scope] the scope that the token needs
+ * @property {string[]} scopes the token needs one of them
  * @property {(params: Record<string, string>) => import("./dom.js").Params} [wants] optional parts of the overview
  * @property {(overview: API.Overview) => void} [draw] is called with each overview
  * @property {(params: Record<string, string>, resumed: boolean) => void | Promise<void>} [enter] starts its requests
@@ -29,6 +29,8 @@ export const session = {
 };
 
 export const may = (/** @type {string} */ scope) => session.me?.scopes.includes(scope) ?? false;
+
+export const mayExplain = () => may("read") || may("requests");
 
 /**
  * whyMissing says how to get a scope that the token lacks.

@@ -2,7 +2,7 @@
 import { link, make, onPhone, quiet, section, showList, titled } from "./dom.js";
 import { bytes, fromCache, millis, percent, short, some } from "./format.js";
 import { blockLink } from "./measures.js";
-import { may } from "./session.js";
+import { may, mayExplain } from "./session.js";
 
 export const sampleNote =
   "Above 64 hits or 1,024 other requests a second on a node, top lists may be estimated from a sample.";
@@ -24,7 +24,7 @@ export const blockAction = (column, value) => blockFields[column] && blockLink(v
 
 /** @param {{key: string, scheme?: string, why?: string}} row */
 export const pathLink = ({ key, scheme, why }) =>
-  [link("url", { url: `${scheme}://${key}`, from: "top" }, key), why && onPhone(why)];
+  [mayExplain() ? link("url", { url: `${scheme}://${key}`, from: "top" }, key) : key, why && onPhone(why)];
 
 /** @type {(overview: API.Overview, list: string, length?: number) => API.TopRow[]} */
 const rowsOf = (overview, list, length = 10) => (overview.top?.[list] ?? []).slice(0, length);

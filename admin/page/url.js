@@ -61,7 +61,8 @@ const summaryFacts = ({ why, remedy, route, rules, origin, key: keyLines, vary, 
   ...rest.copy ? copyFacts(rest.copy) : [],
   ["Image", rest.image], ["Prefetch", rest.prefetch],
   ...(rest.purges ?? []).map(({ id, soft, time, actor, what }) =>
-    [soft ? "Soft-purged" : "Purged", [`${ago(time)} by ${actor}: `, link("purge", { id }, clipped(what))]]),
+    [soft ? "Soft-purged" : "Purged",
+      [`${ago(time)} by ${actor}: `, id ? link("purge", { id }, clipped(what)) : what]]),
   ["Note", rest.note],
 ]);
 
@@ -91,7 +92,7 @@ function draw({ summary, nodes }, note) {
 
 /** @type {import("./session.js").Screen} */
 export const url = {
-  get scope() { return may("requests") ? "requests" : "read"; },
+  scopes: ["read", "requests"],
   enter,
   snapshot: true,
   forms: { explain: submit },
