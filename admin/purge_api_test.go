@@ -55,7 +55,7 @@ func TestPurgesOfEachKind(t *testing.T) {
 				t.Fatalf("%d %v %s", w.Code, err, w.Body)
 			}
 			self := "/v1/purges/" + got.ID.String()
-			if want := (acceptedResponse{got.ID, purge.Applied, purgesLinks{self, "/v1/purges/events"}}); got != want || w.Header().Get("Location") != self {
+			if want := (acceptedResponse{got.ID, purge.Applied, purgesLinks{self, "/v1/purges/events"}, nil}); !reflect.DeepEqual(got, want) || w.Header().Get("Location") != self {
 				t.Errorf("answer %+v, Location %s", got, w.Header().Get("Location"))
 			}
 			req := fake.lastRequest(t)

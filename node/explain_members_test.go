@@ -1,6 +1,7 @@
 package node
 
 import (
+	"net/http"
 	"strings"
 	"testing"
 
@@ -37,5 +38,31 @@ hosts: [{names: [a.test], origin: web}]`)
 	s.awaitRecorded(5)
 	if e := s.explainer().Explain(view.ExplainQuery{URL: "http://a.test/rare"}); !strings.Contains(e.Why, "(cookie _ga)") {
 		t.Errorf("got %q, want the cookie of the last request named", e.Why)
+	}
+}
+
+func TestExplainKeepsTheRuleForMembers(t *testing.T) {
+	s := startRuleSite(t, `origins: {web: {url: "WEB"}}
+hosts:
+  - names: [a.test]
+    origin: web
+    rules: [{when: {path: [/*], cookies: ["session*", "key=secret"]}, cache: {bypass: true}}]`)
+	e := s.explainer().Explain(view.ExplainQuery{URL: "http://a.test/", Headers: []string{"Cookie: session=1"}})
+	const condition = `(sets cache.bypass), by when.path, by when.cookies ["session*" "key"]`
+	if !strings.HasSuffix(strings.Join(e.Rules, "|"), condition) || !strings.HasPrefix(e.Remedy, "None needed") {
+		t.Errorf("got the rules %q and the remedy %q, want the condition and no need to act", e.Rules, e.Remedy)
+	}
+}
+
+func TestExplainNamesASoftPurge(t *testing.T) {
+	s := startRuleSite(t, namedSites)
+	t.Cleanup(http.DefaultClient.CloseIdleConnections)
+	const request = "GET /a | X-Say: Cache-Control: max-age=600 > 200 | Cache-Status: "
+	s.expect("b.test", request+"*stored*", request+"*hit*")
+	const body = `{"urls": ["b.test/a"], "mode": "soft"}`
+	newAdminClient(t, s.node, s.dir+"/data").call("POST", "/v1/purges", body, "", http.StatusAccepted, new(any))
+	e := s.explainer().Explain(view.ExplainQuery{URL: "http://b.test/a"})
+	if e.Why != reason.Purged.Text() || e.Remedy != reason.Purged.Remedy() {
+		t.Errorf("got %q and the remedy %q, want the purge as the cause", e.Why, e.Remedy)
 	}
 }

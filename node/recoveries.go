@@ -4,6 +4,7 @@ package node
 // until this node's own request succeeds, and a node behind a shield may send none for days.
 
 import (
+	"context"
 	"slices"
 	"sync"
 	"time"
@@ -16,6 +17,8 @@ const (
 	recoveryDelay = 10 * time.Second
 	// avoidanceMax is how long load balancing may keep requests from a failing endpoint while another works.
 	avoidanceMax = time.Minute
+	// shieldQueriesTimeout limits the queries about all origins together.
+	shieldQueriesTimeout = 2 * time.Second
 )
 
 // recoveryMonitor holds the recoveries by origin and address. The zero value is ready.
@@ -39,15 +42,21 @@ func (n *node) originHealth(name string, s pool.State) pool.State {
 	return s
 }
 
-// noticeRecoveries looks for recoveries while nobody asks for problems, and forgets removed origins.
-func (n *node) noticeRecoveries() {
+// noticeRecoveries looks for recoveries while nobody asks for problems, and forgets removed origins. If an origin
+// still seems down, it asks the shield, because this node may have only hits.
+func (n *node) noticeRecoveries(ctx context.Context) {
 	if n.state.currentPhase() == phaseStarting || n.dnsOnly {
 		return
 	}
+	ctx, cancel := context.WithTimeout(ctx, shieldQueriesTimeout)
+	defer cancel()
 	current := map[string]bool{}
 	for name, p := range n.origin.Pools() {
 		current[name] = true
-		n.originHealth(name, p.State())
+		seemsDown := originPool.problems(name, n.originHealth(name, p.State())) != nil
+		if o, ok := n.reloader.Current().Origins[name]; ok && seemsDown && o.Shield != "" && ctx.Err() == nil {
+			n.recoveries.apply(name, p.State().Endpoints, func(t time.Time) bool { return n.view.ReachedSince(ctx, o.Shield, name, t) })
+		}
 	}
 	n.recoveries.mu.Lock()
 	defer n.recoveries.mu.Unlock()
@@ -60,10 +69,10 @@ func (n *node) noticeRecoveries() {
 
 // apply removes the refuted failures from the endpoints, and records new recoveries.
 func (m *recoveryMonitor) apply(origin string, endpoints []pool.EndpointState, peerFetchedSince func(time.Time) bool) {
+	recovered := slices.Clone(endpoints)
+	forgetOldFailures(recovered, time.Now(), peerFetchedSince) // it may wait for other nodes
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	recovered := slices.Clone(endpoints)
-	forgetOldFailures(recovered, time.Now(), peerFetchedSince)
 	var kept map[string]recovery
 	for i := range endpoints {
 		e := &endpoints[i]

@@ -3,6 +3,7 @@ package node
 // truth_oracle_test.go judges the statements of a node in TestDiagnosesAreTrue.
 
 import (
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -14,13 +15,26 @@ import (
 
 func (w *truth) judgeProblems(n *simNode) {
 	now, isOriginDown := time.Now(), false
+	shown, isCritical := map[truthProblem]view.Problem{}, false
 	for _, p := range n.process.ownProblems() {
+		id := truthProblem{n.name, p.ID()}
+		shown[id], isCritical = p, isCritical || p.Code == "host-most-5xx"
+		w.expect(p.LastSeen.After(w.ended[id]), "%s: %s has returned without a new failure", n.name, p.What)
 		w.checked[p.Code]++
 		isOriginDown = isOriginDown || p.Code == view.OriginDown.Code
 		w.expect(w.isTrue(n, p), "%s reports %s: %s (since %s, last seen %s)",
 			n.name, p.What, p.Detail, w.stamp(p.Since), w.stamp(p.LastSeen))
 		w.expect(!p.LastSeen.IsZero() && !p.LastSeen.After(now), "%s: %s has no time of its evidence", n.name, p.What)
 	}
+	for id, p := range w.shown {
+		_, continues := shown[id]
+		if isWorse := isCritical && p.Code == "host-some-5xx"; id.node == n.name && !continues && !isWorse {
+			w.checked["ended"]++
+			w.ended[id] = p.LastSeen
+			delete(w.shown, id)
+		}
+	}
+	maps.Copy(w.shown, shown)
 	if !isOriginDown {
 		w.cleared[n.name] = now
 	}
@@ -33,6 +47,7 @@ func (w *truth) isTrue(n *simNode, p view.Problem) bool {
 	switch p.Code {
 	case "origin-down":
 		isRefuted := w.originWorks[n.name].After(p.LastSeen) && now.Sub(p.LastSeen) >= recoveryDelay
+		isRefuted = isRefuted || w.shieldWorks.After(p.LastSeen) && now.Sub(p.LastSeen) > recoveryDelay+limitCheckInterval
 		hasReturned := w.cleared[n.name].After(p.LastSeen)
 		return w.outages.within(p.LastSeen, 0) && w.outages.within(p.Since, 0) && !isRefuted && !hasReturned
 	case "owner-fetch-failed":

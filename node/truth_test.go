@@ -19,6 +19,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"edgecdn/admin/view"
 	"edgecdn/internal/listen"
 	"edgecdn/internal/testseed"
 	"edgecdn/purge"
@@ -86,6 +87,9 @@ func (all truthSpans) within(t time.Time, lag time.Duration) bool {
 	})
 }
 
+// truthProblem is a problem's ID on a node.
+type truthProblem struct{ node, id string }
+
 // truth is the simulation, and what the test knows about it.
 type truth struct {
 	*sim
@@ -95,10 +99,13 @@ type truth struct {
 	killed  map[string]*truthSpans // from a kill until the next start
 	serial  int
 
-	lastGET     map[string]time.Time   // by path: its end
-	errorsAt    map[string][]time.Time // by node: when it sent a 5xx
-	originWorks map[string]time.Time   // by node: when it last got a new response from the origin
-	cleared     map[string]time.Time   // by node: when it last reported that the origin is not down
+	lastGET     map[string]time.Time          // by path: its end
+	errorsAt    map[string][]time.Time        // by node: when it sent a 5xx
+	originWorks map[string]time.Time          // by node: when it last got a new response from the origin
+	shieldWorks time.Time                     // when the running shield last got one for another node
+	cleared     map[string]time.Time          // by node: when it last reported that the origin is not down
+	shown       map[truthProblem]view.Problem // in the latest report of each node
+	ended       map[truthProblem]time.Time    // its last evidence
 	confirmed   map[purge.ID][]purge.Node
 	purgedAt    map[purge.ID]*simNode
 	wasSlow     bool // a hanging page was requested
@@ -128,7 +135,7 @@ func newTruth(t *testing.T) *truth {
 		sim: newSim(t), absent: map[string]*truthSpans{}, killed: map[string]*truthSpans{},
 		lastGET: map[string]time.Time{}, errorsAt: map[string][]time.Time{}, originWorks: map[string]time.Time{},
 		cleared: map[string]time.Time{}, confirmed: map[purge.ID][]purge.Node{}, checked: map[string]int{},
-		purgedAt: map[purge.ID]*simNode{},
+		purgedAt: map[purge.ID]*simNode{}, shown: map[truthProblem]view.Problem{}, ended: map[truthProblem]time.Time{},
 	}
 	listener, _ := w.newHost(100).Open(listen.TCP("origin", "127.0.47.100:9000"))
 	w.origin = listener.(*simListener)
@@ -163,6 +170,7 @@ func (w *truth) play(seed uint64) {
 	w.setRunning(w.nodes)
 	w.wait(truthLag)
 	w.restartShieldAfterOutage()
+	w.recoverUnderUnevenTraffic()
 	for _, kind := range slices.Sorted(maps.Keys(truthPages)) {
 		w.request(pick(r, w.nodes...), "GET", "/"+kind+"/?page")
 		w.wait(100 * time.Millisecond)
@@ -187,7 +195,7 @@ func (w *truth) play(seed uint64) {
 		w.wait(pick(r, 100*time.Millisecond, 100*time.Millisecond, 3*time.Second, 12*time.Second, 30*time.Second))
 	}
 	w.say("checked: %v", w.checked)
-	for _, what := range []string{"origin-down", "cause", "not known", "gave up", "receipt", "latency"} {
+	for _, what := range []string{"origin-down", "cause", "not known", "gave up", "receipt", "latency", "ended"} {
 		w.expect(w.checked[what] > 0, "no statement of the kind %q was checked", what)
 	}
 	w.setRunning(nil)
@@ -213,6 +221,31 @@ func (w *truth) restartShieldAfterOutage() {
 		w.toggle(n, false)
 		w.wait(3 * time.Second)
 	}
+}
+
+// recoverUnderUnevenTraffic repairs the origin after one node has failed. That node then gets only hits, at a rate
+// that rises and falls, while the misses go to another node.
+func (w *truth) recoverUnderUnevenTraffic() {
+	failing, other := w.nodes[1], w.nodes[2]
+	w.wait(time.Minute)
+	const hit = "/public/?hit"
+	w.request(failing, "GET", hit)
+	w.setOutage(true)
+	for range 5 {
+		w.misses(failing)
+	}
+	w.wait(2 * time.Second)
+	w.setOutage(false)
+	w.misses(other)
+	w.shieldWorks = time.Now()
+	for _, hits := range []int{0, 0, 25, 0, 0, 0, 0, 0, 0, 4, 4, 4} {
+		for range hits {
+			w.request(failing, "GET", hit)
+		}
+		w.wait(2 * time.Second)
+	}
+	w.wait(truthLag)
+	w.shieldWorks = time.Time{} // later steps may restart the shield, which then forgets its success
 }
 
 func (w *truth) expect(holds bool, format string, args ...any) {

@@ -2,6 +2,7 @@
 import { api, pause, repeat } from "./api.js";
 import { button, make, quiet, section, show, span, titled } from "./dom.js";
 import { absenceText, bytes, clock, seconds, sentence, some, whole } from "./format.js";
+import { notify } from "./notice.js";
 import { gauge } from "./plot.js";
 import { age, ago, may, session, whyMissing } from "./session.js";
 
@@ -106,7 +107,12 @@ export const nodes = {
       if (confirm(question)) await api("nodes", change);
     },
     putIn: (target) => api("nodes", { action: "in", target }),
-    drain: (name) => confirm(`Drain ${name} and send its clients to other nodes?`) && api("drain", {}),
+    async drain(name) {
+      if (!confirm(`Drain ${name} and send its clients to other nodes?`)) return;
+      /** @type {{warnings?: string[]}} */
+      const { warnings = [] } = await api("drain", {});
+      notify(warnings.map((text) => span("line", sentence(text))));
+    },
     undrain: () => api("undrain", {}),
   },
 };

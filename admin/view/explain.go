@@ -190,6 +190,11 @@ func (v *View) Explain(ctx context.Context, q ExplainQuery) (*Explanation, error
 	if e.Summary.Copy == nil {
 		e.Summary.Note = note
 	}
+	for _, n := range e.Nodes {
+		if n.Hit && e.Summary.Hit && e.Summary.Note == "" { // only one node may have seen the cookie that costs hits
+			e.Summary.Note, e.Summary.Remedy = n.Note, n.Remedy
+		}
+	}
 	if e.Summary.Note == RedirectLoopNote {
 		e.Summary.Remedy = "" // it would cache the loop
 	}

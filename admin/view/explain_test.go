@@ -28,3 +28,18 @@ func TestNodesThatHaveNotSeenAURLLearnTheCause(t *testing.T) {
 		}
 	})
 }
+
+func TestCookieThatOneNodeHasSeenIsInTheSummary(t *testing.T) {
+	newest := NodeExplanation{Hit: true, Copy: &StoredCopy{Age: 1}}
+	aware := NodeExplanation{Hit: true, Copy: &StoredCopy{Age: 9}, Note: "the cookie PHPSESSID", Remedy: "exclude it"}
+	runInCluster(t, func(t *testing.T, a, b, c *testNode) {
+		for n, e := range map[*testNode]NodeExplanation{a: newest, b: aware, c: newest} {
+			n.cfg.Explain = func(ExplainQuery) NodeExplanation { return e }
+		}
+		e, err := a.Explain(t.Context(), ExplainQuery{URL: "https://a.test/"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		checkEqual(t, "note and remedy", e.Summary.Note+"; "+e.Summary.Remedy, aware.Note+"; "+aware.Remedy)
+	})
+}

@@ -32,6 +32,13 @@ type query struct {
 	Tail     *tailQuery     `json:",omitempty"`
 	Explain  *ExplainQuery  `json:",omitempty"`
 	DNS      bool           `json:",omitempty"`
+	Reached  *reachedQuery  `json:",omitempty"`
+}
+
+// reachedQuery asks whether a fetch from an origin has succeeded recently. A duration needs no common clock.
+type reachedQuery struct {
+	Origin string
+	Within time.Duration
 }
 
 type response struct {
@@ -48,11 +55,19 @@ type response struct {
 	Tail         tailResponse      `json:",omitzero"`
 	Explanation  NodeExplanation   `json:",omitzero"`
 	DNSAnswers   map[string]uint64 `json:",omitempty"`
+	Reached      bool              `json:",omitempty"`
 }
 
 // OwnProblems returns this node's problems, worst first.
 func (v *View) OwnProblems() []Problem {
-	return MergeProblems(MarkSeen(slices.Concat(v.cfg.Problems(), v.history.errorProblems())))
+	return MergeProblems(MarkSeen(slices.Concat(v.episodes.current(v.cfg.Problems), v.history.errorProblems())))
+}
+
+// ReachedSince reports whether a node of a PoP has fetched from an origin since t.
+func (v *View) ReachedSince(ctx context.Context, site, origin string, t time.Time) bool {
+	members := slices.DeleteFunc(v.cfg.Members(), func(m Member) bool { return m.Site != site })
+	responses := v.queryNodes(ctx, members, &query{Reached: &reachedQuery{origin, time.Since(t)}})
+	return slices.ContainsFunc(responses, func(a response) bool { return a.Reached })
 }
 
 // respond builds this node's response to q.
@@ -85,6 +100,7 @@ func (v *View) respond(q *query) (a response) {
 	if q.DNS {
 		a.DNSAnswers = v.cfg.DNSAnswers()
 	}
+	a.Reached = q.Reached != nil && v.cfg.ReachedSince(q.Reached.Origin, time.Now().Add(-q.Reached.Within))
 	return a
 }
 

@@ -53,6 +53,7 @@ func (e *Entry) forTenant() Entry {
 		Target: e.Target, Protocol: e.Protocol, Status: e.Status, Bytes: e.Bytes, MS: e.MS, Kind: e.Kind,
 		Outcome: e.Outcome, Why: ReasonForTenant(e.Why), Aborted: e.Aborted, Agent: e.Agent,
 		Referrer: e.Referrer, Origin: hide(e.Origin), FetchMS: e.FetchMS, Tries: e.Tries, Abandoned: e.Abandoned,
+		Shared: e.Shared,
 	}
 	for _, try := range e.TryList {
 		own.TryList = append(own.TryList, Attempt{Endpoint: Hidden, Status: try.Status, Error: try.Error, MS: try.MS})

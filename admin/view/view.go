@@ -38,6 +38,8 @@ type Config struct {
 	State func() (State, []Endpoint)
 	// Problems returns this node's problems.
 	Problems func() []Problem
+	// ReachedSince reports whether this node's own fetch from an origin has succeeded since t.
+	ReachedSince func(origin string, t time.Time) bool
 	// Operations returns this node's part in measures and notifications.
 	Operations func() Operations
 	// HostsVersion identifies the active hosts configuration.
@@ -87,7 +89,8 @@ type View struct {
 	explainSlots chan struct{} // semaphore for explanations
 
 	recorder
-	history history
+	history  history
+	episodes episodes // of Config.Problems
 
 	mu         sync.Mutex
 	lastSeries map[string]cachedSeries // by node; keeps a failed node's history in the plot
@@ -109,6 +112,7 @@ func (v *View) Run(ctx context.Context) error {
 	defer v.client.Close()
 	for WaitForSecond(ctx, 0) {
 		v.history.add(v.cfg.Counters, &v.recorder)
+		v.history.errorProblems() // it notices an end while nobody asks
 		v.recorder.tick(time.Now())
 	}
 	return nil

@@ -237,6 +237,12 @@ func (p *Peers) FetchedSince(origin string, t time.Time) bool {
 	return p.othersOriginHealth.forOrigin(origin).succeededSince(t)
 }
 
+// ReachedSince reports whether this node has reached the origin itself since t. Another node may have chosen the name.
+func (p *Peers) ReachedSince(origin string, t time.Time) bool {
+	own, isKnown := p.ownOriginHealth.Load(origin)
+	return isKnown && own.(*originHealth).succeededSince(t)
+}
+
 // Recheck implements cache.Peers.
 func (p *Peers) Recheck(origin string, request func() *cache.PeerRequest) {
 	for _, m := range p.memberSnapshot.Load().members {

@@ -7,6 +7,8 @@ import (
 	"math"
 	"net/http"
 	"net/netip"
+	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -198,9 +200,26 @@ func matchedRules(cfg *config.Config, r *route.Route) (all []string) {
 		if p.Cache.Bypass != nil && *p.Cache.Bypass && (!p.isParentRoute || p.passesOnBypass(r)) {
 			text += " (sets cache.bypass)"
 		}
-		all = append(all, text)
+		all = append(all, text+describeCondition(p.when))
 	}
 	return all
+}
+
+// patternValue matches the value in a printed list of patterns such as name=value.
+var patternValue = regexp.MustCompile(`=(\\.|[^"])*`)
+
+// describeCondition returns the condition that a request has met, or "". It omits values, which may be secrets.
+func describeCondition(when route.When) (text string) {
+	for field, value := range reflect.ValueOf(when.Conditions).Fields() {
+		if !value.IsZero() {
+			key := field.Tag.Get("yaml")
+			if key == "cookies" || key == "headers" || key == "query" {
+				key += " " + patternValue.ReplaceAllString(fmt.Sprintf("%q", value), "")
+			}
+			text += ", by when." + key
+		}
+	}
+	return text
 }
 
 // answeringRedirect lists the line that redirects a request, which comes before its routes and rules.
@@ -225,7 +244,8 @@ func redirectPath(r *message.Request) string {
 type policyWithPath struct {
 	path string
 	*route.Policy
-	isParentRoute bool // a parent of the matching route; only its restrictions are inherited
+	isParentRoute bool       // a parent of the matching route; only its restrictions are inherited
+	when          route.When // of a rule
 }
 
 // passesOnBypass reports whether r may have its bypass from p.
@@ -253,13 +273,13 @@ func policiesOf(cfg *config.Config, r *route.Route) []policyWithPath {
 		return math.MaxInt32
 	}
 	slices.SortStableFunc(routes, func(a, b int) int { return depth(a) - depth(b) })
-	all := []policyWithPath{{at, &host.Policy, false}}
+	all := []policyWithPath{{path: at, Policy: &host.Policy}}
 	for _, i := range routes {
-		all = append(all, policyWithPath{fmt.Sprintf("%s.routes[%d]", at, i), &host.Routes[i].Policy, host.Routes[i].Path != r.Pattern})
+		all = append(all, policyWithPath{fmt.Sprintf("%s.routes[%d]", at, i), &host.Routes[i].Policy, host.Routes[i].Path != r.Pattern, route.When{}})
 	}
 	for i := range host.Rules {
 		if r.MatchedRules&(1<<i) != 0 && !host.IsClosed() { // the rule of a closed host is in no file
-			all = append(all, policyWithPath{fmt.Sprintf("%s.rules[%d]", at, i), &host.Rules[i].Policy, false})
+			all = append(all, policyWithPath{fmt.Sprintf("%s.rules[%d]", at, i), &host.Rules[i].Policy, false, host.Rules[i].When})
 		}
 	}
 	return all
