@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"reflect"
 	"strings"
 	"testing"
 	"testing/iotest"
@@ -121,8 +122,8 @@ func TestPurgeIsRefused(t *testing.T) {
 		{"prefix with query", `{"prefixes":["a/b?c"]}`, 422, `"field": "prefixes[0]"|query`},
 		{"prefix with wildcard", `{"prefixes":["a/b/*"]}`, 422, `"field": "prefixes[0]"|cannot contain a query or *`},
 		{"prefix without host", `{"prefixes":["/b"]}`, 422, `"field": "prefixes[0]"|has no host`},
-		{"URL as a host", `{"hosts":["https://a/b"]}`, 422, `"field": "hosts[0]"|scheme`},
-		{"host with path", `{"hosts":["a/b"]}`, 422, `"field": "hosts[0]"|not a host`},
+		{"URL as a host", `{"hosts":["https://a/b"]}`, 422, `"field": "hosts[0]"|remove the path`},
+		{"host with path", `{"hosts":["a/b"]}`, 422, `"field": "hosts[0]"|remove the path`},
 		{"host with the usual port", `{"hosts":["a:443","[::1]:80"]}`, 422, `"field": "hosts[0]"|"field": "hosts[1]"|port`},
 		{"wildcard host", `{"hosts":["*.a"]}`, 422, `"field": "hosts[0]"|wildcards`},
 		{"groups as a list", `{"groups":["a"]}`, 422, `"field": "groups"|must be an object`},

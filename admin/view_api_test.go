@@ -48,7 +48,7 @@ func TestViewAPI(t *testing.T) {
 		{"/page/..%2Fopenapi.json", "", "", 404, "no file", ""},
 		{"/page/other.js", "", "", 404, "no file", ""},
 		{"/v1/me", "", reader, 200, hint, ""},
-		{"/v1/live", "", limited, 403, "edge token new", ""},
+		{"/v1/live", "", limited, 403, "ask the operator", ""},
 		{"/v1/live?by_node=true", "", reader, 200, `"soon"`, "Overview"},
 		{"/v1/live?lists=requests", "", reader, 403, hint, ""},
 		{"/v1/live?lists=requests,errors", "", token, 200, "www.example.com/orders", "Overview"},
