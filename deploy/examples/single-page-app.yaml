@@ -3,12 +3,13 @@ server:
   http: [":80"] # https: docs/guides/tls.md
 origins:
   app: {directory: /var/www/app, try: ["{path}", /index.html]}
+  assets: {directory: /var/www/app} # without try: a service worker would store index.html as a missing script
   api: {url: "http://127.0.0.1:9000"}
 hosts:
   - names: [www.example.com]
     origin: app
     cache:
-      freshness: [&html {types: [text/html], cache_control: "no-cache, no-store, must-revalidate"}]
+      freshness: [{types: [text/html], cache_control: "no-cache, no-store, must-revalidate"}]
     response:
       set:
         Strict-Transport-Security: max-age=31536000
@@ -19,9 +20,7 @@ hosts:
       - {path: /api/*, origin: api, cache: {bypass: true}}
       - {path: /healthz, origin: api, cache: {bypass: true}}
       - {path: /sw.js, response: {set: {Cache-Control: no-cache}}}
-    rules:
-      - when: {path: [/assets/*, /**.png, /**.svg], not: {path: [/api/*]}}
+      - path: /assets/* # only these files have a hash in their names
+        origin: assets
         cache:
-          freshness:
-            - *html # index.html in place of a missing asset must not be kept for a year
-            - {cache_control: "public, max-age=31536000"}
+          freshness: [{status: ["200"], cache_control: "public, max-age=31536000"}]
