@@ -81,108 +81,39 @@ tests:
   - name: problems that a node reports
     interval: 1m
     input_series:
-      - {series: 'edge_config_last_reload_failed{instance="a"}', values: "1x20"}
-      - {series: 'edge_store_disk_state{instance="a",directory="/d",state="serving"}', values: "0x20"}
-      - {series: 'edge_store_disk_state{instance="a",directory="/d",state="full"}', values: "1x20"}
-      - {series: 'edge_purge_not_durable_total{instance="a"}', values: "0x5 1x15"}
-      - {series: 'edge_purge_log_lost_total{instance="a"}', values: "0x5 1x15"}
-      - {series: 'edge_purge_log_lost_total{instance="b"}', values: "1x100"}
-      - {series: 'edge_purge_log_damaged_entries{instance="a"}', values: "0x5 2x15"}
-      - {series: 'edge_panics_total{instance="a"}', values: "0x20"}
-      - {series: 'edge_tls_certificate_expiry_timestamp_seconds{instance="a",name="www.example.com",key="ecdsa"}', values: "90000x100"}
-      - {series: 'edge_tls_certificate_lifetime_seconds{instance="a",name="www.example.com",key="ecdsa"}', values: "7776000x100"}
-      - {series: 'edge_tls_certificate_expiry_timestamp_seconds{instance="a",name="six.example.com",key="ecdsa"}', values: "500000x100"}
-      - {series: 'edge_tls_certificate_lifetime_seconds{instance="a",name="six.example.com",key="ecdsa"}', values: "518400x100"}
-      - {series: 'edge_tls_acme_missing_certificates{instance="a"}', values: "2x100"}
-      - {series: 'edge_tls_acme_on_demand_failing{instance="a"}', values: "1x100"}
-      - {series: 'edge_tls_acme_on_demand_failing{instance="b"}', values: "0x100"}
-      - {series: 'edge_connections_refused_total{instance="a",limit="connections"}', values: "0+1200x20"}
+      - {series: 'edge_problems{instance="a",code="host-most-5xx",level="critical"}', values: "1x20"}
+      - {series: 'edge_problems{instance="a",code="origin-down",level="critical"}', values: "0x20"}
+      - {series: 'edge_problems{instance="a",code="node-unreachable",level="degraded"}', values: "2x20"}
+      - {series: 'edge_problems{instance="a",code="reload-refused",level="warning"}', values: "1x20"}
+      # A restart, and a scanner's single request.
+      - {series: 'edge_problems{instance="b",code="cache-fenced",level="degraded"}', values: "_ _ 1 stale"}
+      - {series: 'edge_problems{instance="b",code="requests-refused-header-bytes",level="warning"}', values: "_ _ _ _ 1 1 1 stale"}
     alert_rule_test:
-      - alertname: EdgeConfigRefused
+      - alertname: EdgeProblem
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: a, code: host-most-5xx, level: critical}
+            exp_annotations: {summary: "a reports host-most-5xx: see edge status"}
+          - exp_labels: {severity: warning, instance: a, code: node-unreachable, level: degraded}
+            exp_annotations: {summary: "a reports node-unreachable: see edge status"}
+      - alertname: EdgeWarning
         eval_time: 6m
         exp_alerts:
-          - exp_labels: {severity: warning, instance: a}
-            exp_annotations: {summary: "a runs an older configuration: the last reload failed"}
-      - alertname: EdgeDiskFailing
-        eval_time: 6m
-        exp_alerts:
-          - exp_labels: {severity: warning, instance: a, directory: /d, state: full}
-            exp_annotations: {summary: "/d of a is full"}
+          - exp_labels: {severity: warning, instance: a, code: reload-refused, level: warning}
+            exp_annotations: {summary: "a reports reload-refused: see edge status"}
+  - name: single events
+    interval: 1m
+    input_series:
+      - {series: 'edge_purge_not_durable_total{instance="a"}', values: "0x5 1x15"}
+      - {series: 'edge_panics_total{instance="a"}', values: "0x20"}
+    alert_rule_test:
       - alertname: EdgePurgeNotDurable
         eval_time: 10m
         exp_alerts:
           - exp_labels: {severity: critical, instance: a}
             exp_annotations: {summary: "a could not write purges to its log: a restart may undo them"}
-      - alertname: EdgePurgeLogLost
-        eval_time: 10m
-        exp_alerts:
-          - exp_labels: {severity: warning, instance: a}
-            exp_annotations: {summary: "a found its purge log corrupt and emptied its cache"}
-          - exp_labels: {severity: warning, instance: b}
-            exp_annotations: {summary: "b found its purge log corrupt and emptied its cache"}
-      - alertname: EdgePurgeLogLost
-        eval_time: 90m
-        exp_alerts: []
-      - alertname: EdgePurgeLogDamaged
-        eval_time: 10m
-        exp_alerts:
-          - exp_labels: {severity: warning, instance: a}
-            exp_annotations: {summary: "a cannot read 2 of the purges in its log"}
       - alertname: EdgePanics
         eval_time: 10m
-        exp_alerts: []
-      - alertname: EdgeCertificateEnds
-        eval_time: 90m
-        exp_alerts:
-          - exp_labels: {severity: warning, instance: a, name: www.example.com, key: ecdsa}
-            exp_annotations: {summary: "the certificate for www.example.com on a expires in 23h 30m 0s"}
-      - alertname: EdgeCertificateMissing
-        eval_time: 90m
-        exp_alerts:
-          - exp_labels: {severity: warning, instance: a}
-            exp_annotations: {summary: "a has no certificate for 2 of its names: see its log"}
-      - alertname: EdgeCertificatesOnDemand
-        eval_time: 20m
-        exp_alerts:
-          - exp_labels: {severity: warning, instance: a}
-            exp_annotations: {summary: "certificates on demand are failing on a: see edge status"}
-      - alertname: EdgeConnectionsRefused
-        eval_time: 15m
-        exp_alerts:
-          - exp_labels: {severity: warning, instance: a, limit: connections}
-            exp_annotations: {summary: "a refuses connections: connections"}
-  - name: a full uplink, and one with a burst
-    interval: 30s
-    input_series:
-      - {series: 'edge_uplink_load{instance="a"}', values: "1x20 0.8 1x20"}
-      - {series: 'edge_uplink_load{instance="b"}', values: "0.3x22 1x8 0.3x10"}
-    alert_rule_test:
-      - alertname: EdgeUplinkFull
-        eval_time: 15m
-        exp_alerts:
-          - exp_labels: {severity: warning, instance: a}
-            exp_annotations: {summary: "the uplink of a is full"}
-  - name: damaged cache directories
-    interval: 1m
-    input_series:
-      - {series: 'edge_store_disk_segments_lost_total{instance="a",directory="/lost"}', values: "1x90"}
-      - {series: 'edge_store_disk_emptied_total{instance="a",directory="/lost"}', values: "0x90"}
-      - {series: 'edge_store_disk_emptied_total{instance="a",directory="/emptied"}', values: "1x90"}
-      - {series: 'edge_store_disk_errors_total{instance="a",directory="/bit",operation="checksum"}', values: "0x5 1x85"}
-      - {series: 'edge_store_disk_segments_lost_total{instance="a",directory="/good"}', values: "0x90"}
-      - {series: 'edge_store_disk_errors_total{instance="a",directory="/good",operation="checksum"}', values: "0x90"}
-    alert_rule_test:
-      - alertname: EdgeDiskDamaged
-        eval_time: 10m
-        exp_alerts:
-          - exp_labels: {severity: warning, instance: a, directory: /lost}
-            exp_annotations: {summary: "/lost of a has lost cached objects: see its log"}
-          - exp_labels: {severity: warning, instance: a, directory: /emptied}
-            exp_annotations: {summary: "/emptied of a has lost cached objects: see its log"}
-          - exp_labels: {severity: warning, instance: a, directory: /bit}
-            exp_annotations: {summary: "/bit of a has lost cached objects: see its log"}
-      - alertname: EdgeDiskDamaged
-        eval_time: 80m
         exp_alerts: []
   - name: published files on a failing disk
     interval: 1m
@@ -201,34 +132,13 @@ tests:
   - name: a partitioned cluster
     interval: 1m
     input_series:
-      - {series: 'edge_purge_fenced{instance="a"}', values: "1x20"}
-      - {series: 'edge_purge_fenced{instance="b"}', values: "0x20"}
       - {series: 'edge_purge_converging{instance="a"}', values: "2x20"}
-      - {series: 'edge_cluster_members{instance="a",status="dead"}', values: "1x20"}
-      - {series: 'edge_cluster_members{instance="a",status="alive"}', values: "2x20"}
-      - {series: 'edge_dns_down_total{instance="a"}', values: "0+10x20"}
-      - {series: 'edge_dns_down_total{instance="b"}', values: "7x20"}
     alert_rule_test:
-      - alertname: EdgeFenced
-        eval_time: 10m
-        exp_alerts:
-          - exp_labels: {severity: warning, instance: a}
-            exp_annotations: {summary: "a has ignored its older cache for 5 minutes: it may have missed purges"}
       - alertname: EdgePurgesNotConverging
         eval_time: 10m
         exp_alerts:
           - exp_labels: {severity: critical, instance: a}
             exp_annotations: {summary: "2 purges created on a are not confirmed on all nodes"}
-      - alertname: EdgeNodesDead
-        eval_time: 10m
-        exp_alerts:
-          - exp_labels: {severity: warning, instance: a, status: dead}
-            exp_annotations: {summary: "a reports 1 dead nodes"}
-      - alertname: EdgeDNSDown
-        eval_time: 10m
-        exp_alerts:
-          - exp_labels: {severity: critical, instance: a}
-            exp_annotations: {summary: "the DNS server on a has names with no available node"}
   - name: hit ratios that change after two hours
     interval: 1m
     input_series:
@@ -326,7 +236,6 @@ tests:
       - {series: 'edge_node_info{instance="10.0.0.3:8081",node="sin-1"}', values: "1x4 stale"}
       - {series: 'edge_node_info{instance="10.0.0.1:8081",node="fra-1"}', values: "1x60"}
       - {series: 'edge_purge_converging{instance="10.0.0.1:8081"}', values: "2x60"}
-      - {series: 'edge_cluster_members{instance="10.0.0.1:8081",status="dead"}', values: "2x60"}
       - {series: 'edge_cluster_member_unreachable{instance="10.0.0.1:8081",member="fra-1"}', values: "0x60"}
       - {series: 'edge_cluster_member_unreachable{instance="10.0.0.1:8081",member="sin-1"}', values: "1x40 0x20"}
       - {series: 'edge_cluster_member_unreachable{instance="10.0.0.1:8081",member="iad-1"}', values: "1x40 0x20"}
@@ -340,16 +249,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, instance: "10.0.0.3:8081", job: edge}
             exp_annotations: {summary: "sin-1 does not respond on its admin listener"}
-      - alertname: EdgeNodesDead
-        eval_time: 30m
-        exp_alerts:
-          - exp_labels: {severity: warning, instance: "10.0.0.1:8081", status: dead}
-            exp_annotations: {summary: "fra-1 reports 2 dead nodes; it cannot reach iad-1, sin-1"}
       - alertname: EdgePurgesNotConverging
         eval_time: 30m
         exp_alerts:
           - exp_labels: {severity: critical, instance: "10.0.0.1:8081"}
             exp_annotations: {summary: "2 purges created on fra-1 are not confirmed on all nodes; it cannot reach iad-1, sin-1"}
-      - alertname: EdgeNodesDead # both are declared gone
-        eval_time: 50m
-        exp_alerts: []

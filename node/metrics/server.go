@@ -39,6 +39,7 @@ func (emit Emitter) Hosts(s *gate.Stats, shown map[string]bool) {
 		}
 		name := admin.Label{Name: "host", Value: host.Name}
 		emit.Counter("edge_host_response_body_bytes_total", "Response body bytes sent.", host.Bytes.Load(), name)
+		emit.Counter("edge_host_client_errors_total", "4xx responses.", host.ClientErrors.Load(), name)
 		emit.Counter("edge_host_errors_total", "5xx responses.", host.Errors.Load(), name)
 		for p := range host.Requests {
 			for o := range host.Requests[p] {
