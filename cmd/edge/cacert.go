@@ -5,10 +5,17 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
+	"time"
 
 	"edgecdn/internal/pemfile"
 )
+
+const connectTimeout = 10 * time.Second
+
+// errNoConnection means that a node has received no part of the request.
+var errNoConnection = errors.New("cannot reach a node")
 
 // client returns a client for the admin listener. It uses no proxy and follows no redirect,
 // so the token goes only to the node.
@@ -21,7 +28,10 @@ func (f nodeFlags) client() (*http.Client, error) {
 		}
 	}
 	return &http.Client{
-		Transport:     &http.Transport{DisableKeepAlives: true, TLSClientConfig: conf},
+		Transport: &http.Transport{
+			DialContext:       (&net.Dialer{Timeout: connectTimeout}).DialContext,
+			DisableKeepAlives: true, TLSClientConfig: conf, TLSHandshakeTimeout: connectTimeout,
+		},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}, nil
 }
@@ -38,7 +48,7 @@ func addCAs(pool *x509.CertPool, file string) error {
 	return err
 }
 
-// connectionError describes a failed request to the admin listener at base.
+// connectionError describes a failure to connect to the admin listener at base.
 func connectionError(base string, err error) error {
 	fix := ""
 	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
@@ -46,5 +56,5 @@ func connectionError(base string, err error) error {
 	} else if errors.Is(err, http.ErrSchemeMismatch) {
 		fix = "; configure admin.tls on the node"
 	}
-	return fmt.Errorf("cannot reach a node at %s: %w%s", base, errors.Unwrap(err), fix)
+	return fmt.Errorf("%w at %s: %w%s", errNoConnection, base, errors.Unwrap(err), fix)
 }

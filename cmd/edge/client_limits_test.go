@@ -18,7 +18,7 @@ func TestCommandsReadTheListsOfALargeNode(t *testing.T) {
 	}))
 	defer large.Close()
 	var got string
-	err := nodeFlags{Admin: large.URL, Token: "x"}.call(http.MethodGet, "/v1/origins", &got)
+	err := (&nodeFlags{Admin: large.URL, Token: "x"}).call(http.MethodGet, "/v1/origins", &got)
 	if err != nil || got != long {
 		t.Errorf("got %d bytes and %v, want %d", len(got), err, len(long))
 	}
@@ -35,7 +35,7 @@ func TestSlowNodeIsNotCalledUnreachable(t *testing.T) {
 	slow := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }))
 	defer slow.Close()
 	q := nodeRequest{method: http.MethodGet, path: "/v1/status", timeout: 10 * time.Millisecond}
-	_, err := nodeFlags{Admin: slow.URL, Token: "x"}.send(q)
+	_, err := (&nodeFlags{Admin: slow.URL, Token: "x"}).send(q)
 	const want = "has not answered within 10ms"
 	if err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want %q", err, want)

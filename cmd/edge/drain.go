@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"io"
-	"net/http"
 	"os"
 )
 
@@ -52,9 +51,9 @@ func (c *undrainCmd) run(stdout io.Writer) error {
 }
 
 // postAction sends POST /v1/ACTION, then prints message and any warnings from the node.
-func (f nodeFlags) postAction(stdout io.Writer, action, message string) error {
+func (f *nodeFlags) postAction(stdout io.Writer, action, message string) error {
 	var result struct{ Warnings []string }
-	if err := f.call(http.MethodPost, "/v1/"+action, &result); err != nil {
+	if err := f.changeNode("/v1/"+action, &result); err != nil {
 		return fmt.Errorf("%s: %w", action, err)
 	}
 	for _, warning := range result.Warnings {

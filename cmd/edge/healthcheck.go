@@ -36,7 +36,7 @@ func (c *healthcheckCmd) Run() error { return c.run() }
 
 func (c *healthcheckCmd) run() error {
 	flags := nodeFlags{Admin: c.Admin, Data: c.Data, CACert: c.CACert}
-	base, err := flags.baseURL()
+	base, err := flags.onlyURL()
 	if err != nil {
 		return fmt.Errorf("healthcheck: %w", err)
 	}

@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"io"
-	"net/http"
 	"os"
 	"strings"
 
@@ -31,7 +30,7 @@ func (c *reloadCmd) Run() error { return c.run(os.Stdout, os.Stderr) }
 
 func (c *reloadCmd) run(stdout, stderr io.Writer) error {
 	var st admin.ConfigStatus
-	if err := c.call(http.MethodPost, "/v1/reload", &st); err != nil {
+	if err := c.changeNode("/v1/reload", &st); err != nil {
 		return fmt.Errorf("reload: %w", err)
 	}
 	for _, warning := range st.Warnings {
