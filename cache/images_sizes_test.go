@@ -32,6 +32,18 @@ func TestOriginsCropKeepsItsWidth(t *testing.T) {
 	})
 }
 
+func TestExplainSaysWhyAWidthIsIgnored(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const why = "the width is ignored, because the path does not end in .jpg"
+		b := newImageFixture(t, hostWithImages(usualImages), false)
+		b.wantExplained(why, "/uploads/7?w=300")
+		b.want("v1", "/uploads/7?w=300", acceptsWebP)
+		b.wantExplained(why, "/uploads/7?w=300")
+		b.want("v1", "/uploads/7.jpg?w=300", acceptsWebP)
+		b.wantExplained("WebP, 320 wide", "/uploads/7.jpg?w=300")
+	})
+}
+
 func TestHeightIsASecondBound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		settings := *usualImages

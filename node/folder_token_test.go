@@ -148,6 +148,12 @@ hosts:
 		link := file + "?expires=4000000000&v=1&sig=" + signature
 		get := "GET " + link + " > 200"
 		s.expect("a.test", get+wantCacheStored)
+		for _, refused := range []string{file + "?v=1", file + "?expires=4000000000&v=1&sig=wrong"} {
+			got := call("POST", "/v1/explain", `{"url": "http://a.test`+refused+`"}`, 200)
+			if !strings.Contains(got, "403") || !strings.Contains(got, `"copy"`) {
+				t.Errorf("explanation of %s: %s, want 403 and the stored copy", refused, got)
+			}
+		}
 		call("POST", "/v1/purges", `{"urls": ["https://A.test:443`+link+`"]}`, 202)
 		s.expect("a.test", get+wantCacheStored, "PURGE "+link+" > 200", get+wantCacheStored, "PURGE / | X-Url: "+link+" > 400")
 		if problem := checkExchange(t, s.admin.Addr(), "a.test", "PURGE "+link+" | Authorization: Bearer "+api.token+" | Purge-Scheme: http > 200"); problem != "" {

@@ -104,9 +104,9 @@ func printExplanation(stdout io.Writer, e *view.Explanation) {
 	if len(s.Vary) > 0 {
 		w.printField("varies by", strings.Join(s.Vary, ", ")+" (select a variant with -H)")
 	}
+	w.printField("image", s.Image)
 	if c := s.Copy; c != nil {
 		w.printField("response", fmt.Sprintf("%d, %s", c.Status, formatBytes(c.Bytes)))
-		w.printField("image", s.Image)
 		w.printField("cache-control", c.CacheControl)
 		w.printField("lifetime", formatSeconds(c.Lifetime)+", by "+c.LifetimeFrom)
 		w.printField("served stale", formatStaleWindows(c))

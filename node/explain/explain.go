@@ -102,8 +102,8 @@ func (ex Explainer) explainRequest(parsed view.ParsedQuery) (e view.NodeExplanat
 		if x.Status/100 == 3 && r.Route != nil {
 			e.Rules = answeringRedirect(ex.Config, r)
 		}
-		if x.RefusalReason != "" && r.Route != nil && r.Route.Credentials.HasFolderTokens() { // show what viewers with a valid token get
-			e.Copy = (*view.StoredCopy)(ex.Cache.Explain(r).Copy)
+		if x.RefusalReason != "" && r.Route != nil && r.Route.Credentials.Signature != nil {
+			ex.explainSigned(&e, r)
 		}
 		return e
 	}
@@ -148,6 +148,15 @@ func configuredHeaders(r *message.Request) (lines []string) {
 	}
 	slices.Sort(lines)
 	return lines
+}
+
+// explainSigned adds what is stored for signed links to a refusal. Operators purge and preload without a signature.
+func (ex Explainer) explainSigned(e *view.NodeExplanation, r *message.Request) {
+	r.Target = r.Route.Credentials.Signature.Unsigned(r.Target)
+	explained := ex.Cache.Explain(r)
+	e.Copy, e.Image = (*view.StoredCopy)(explained.Copy), explained.Image
+	e.Purges = ex.matchingPurges(r, explained.Copy)
+	e.Note = "stored copies and purges are shown for a link with a valid signature"
 }
 
 // explainMembersMiss adds a note and a remedy to a hit, if the cookie or header of a recent request would still make it
