@@ -46,6 +46,8 @@ type Node struct {
 	Load     float64 `json:"load"`
 	Capacity float64 `json:"capacity"`
 	Cold     bool    `json:"cold"`
+	// OpenRequests counts the clients' requests in progress. It is absent if the node is not connected, or runs 0.13.
+	OpenRequests *uint32 `json:"open_requests,omitempty"`
 	// SkewSeconds is how far the node's clock is ahead of the responding node's.
 	SkewSeconds  float64  `json:"skew_seconds"`
 	FailedProbes []string `json:"failed_probes,omitempty"`

@@ -50,6 +50,9 @@ func describeNode(m *cluster.Member) admin.Node {
 		heard := m.LastHeartbeatAt.UTC()
 		a.Heard = &heard
 	}
+	if a.Stream { // otherwise the report is old
+		a.OpenRequests = m.Report.OpenRequests
+	}
 	if m.Place.Known {
 		a.Place = &admin.NodePlace{Lat: m.Place.Lat, Lon: m.Place.Lon}
 	}

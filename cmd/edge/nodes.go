@@ -64,10 +64,14 @@ func (c *nodesListCmd) run(stdout io.Writer) error {
 		return err
 	}
 	w := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "NODE\tSITE\tSTATUS\tPHASE\tSINCE\tADDRESS\tVERSION\tNOTES")
+	fmt.Fprintln(w, "NODE\tSITE\tSTATUS\tPHASE\tSINCE\tADDRESS\tVERSION\tOPEN REQUESTS\tNOTES")
 	for _, n := range list.Nodes {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", n.Name, orDash(n.Site), n.Status, n.Phase,
-			time.Since(n.Since).Round(time.Second), n.Address, orDash(n.Version), strings.Join(nodeNotes(&n), ", "))
+		open := "-"
+		if n.OpenRequests != nil {
+			open = fmt.Sprint(*n.OpenRequests)
+		}
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", n.Name, orDash(n.Site), n.Status, n.Phase,
+			time.Since(n.Since).Round(time.Second), n.Address, orDash(n.Version), open, strings.Join(nodeNotes(&n), ", "))
 	}
 	return w.Flush()
 }
