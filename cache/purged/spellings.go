@@ -36,6 +36,8 @@ func (p *Purge) EstimateNames() int {
 	path, _, hasQuery := strings.Cut(p.Name, "?")
 	if hasQuery {
 		names *= 2
+	} else if p.Kind == URL {
+		names++ // for its copies
 	}
 	if strings.Contains(path, "/./") {
 		names *= 2

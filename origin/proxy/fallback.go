@@ -58,6 +58,10 @@ func (p *Proxy) followFallbacks(q *originRequest) (*http.Response, []message.Fie
 		resp, fields, err := p.overrideStatus(q)
 		next := rt.NextOrigin(q.Origin)
 		if err != nil || next == "" || resp.StatusCode >= 500 || !rt.FallsBack(resp.StatusCode) {
+			if _, tried := message.Get(fields, message.SourceField); err == nil && !tried && q.Origin != rt.Origin {
+				path, _ := message.SplitTarget(q.Target)
+				fields = append(fields, message.Field{message.SourceField, path})
+			}
 			return resp, skipped.ApplyTo(fields), err
 		}
 		skipped.Add(resp.StatusCode, fields, p.isReadOnly(q.Origin), time.Now())
