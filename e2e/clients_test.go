@@ -102,7 +102,10 @@ func (c *client) do(t *testing.T, req *http.Request) fullResponse {
 	return a
 }
 
-func (c *client) tryDo(req *http.Request) (fullResponse, error) {
+func (c *client) tryDo(req *http.Request) (fullResponse, error) { return c.tryDoWithPause(req, nil) }
+
+// tryDoWithPause calls pause, unless it is nil, between the header and the body.
+func (c *client) tryDoWithPause(req *http.Request, pause func()) (fullResponse, error) {
 	sender := *c.Client
 	if h3, ok := c.Transport.(*http3.Transport); ok {
 		sender.Transport = wiretest.ResendAfterOwnClose{RoundTripper: h3}
@@ -112,6 +115,9 @@ func (c *client) tryDo(req *http.Request) (fullResponse, error) {
 		return fullResponse{}, err
 	}
 	defer resp.Body.Close()
+	if pause != nil {
+		pause()
+	}
 	body, err := io.ReadAll(resp.Body)
 	return fullResponse{resp, string(body)}, err
 }

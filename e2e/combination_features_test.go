@@ -44,7 +44,7 @@ var comboFeatures = []struct {
 		s.serve(comboResource{path: "/page.html", size: 3000}, comboResource{path: "/assets/small.css"}, comboResource{path: "/assets/app.js", size: 70_000})
 	}},
 	{"large file", onAny, 15, func(d dice, s *comboSite) {
-		// A body that is fetched in slices is aborted if it changes meanwhile.
+		// With max_bytes, the body is sliced. A download is aborted if a slice is missing and the file has changed.
 		s.serve(comboResource{path: "/video.mp4", size: 2_200_000, header: []string{"Content-Type", "video/mp4"}, mayAbort: true, prepareRequest: addSliceBoundaryRange})
 	}},
 	{"personal pages", onApplication, 100, addPersonalPages},

@@ -336,6 +336,7 @@ func probeRuleKeys(d dice, s *comboSite) {
 // and slices. A page with no-cache is replaced under the same key.
 func probeCompressedCopiesAndSlices(d dice, s *comboSite) {
 	const start, end = "bytes=0-299", "bytes=1048000-1048999"
+	s.host.add(`cache: {max_bytes: 1MiB}`) // so that the videos are sliced
 	s.configurePath(d.withPercentChance(50), "/keyed/*", `cache: {key: {headers: [X-Visitor]}}`)
 	for _, c := range [][]string{{"/keyed"}, {"/varying", "Vary", "X-Visitor"}, {"/replaced", "Cache-Control", "no-cache"}, {"/private", "Cache-Control", "private, max-age=3600"}} {
 		page := comboResource{path: c[0] + "/page", header: c[1:], size: 3000, reads: readsHeader("X-Visitor"), requireExactVariant: true}

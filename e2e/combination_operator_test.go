@@ -177,6 +177,9 @@ func (s *comboScenario) purge(d dice, kind string) error {
 		}
 		body = fmt.Sprintf(`{"urls": [%q], "mode": %q}`, "https://"+host+token+s.url, mode)
 		p.covers = func(v *comboVisit, _ *comboDocument) bool { return !v.mayFail && v.unsignedTarget == s.url }
+	case "purge of the start page":
+		body = fmt.Sprintf(`{"urls": [%q]}`, "https://"+host+startPage.path)
+		p.covers = func(_ *comboVisit, doc *comboDocument) bool { return doc.resource == startPage }
 	case "prefix purge":
 		prefix := "/" + strings.FieldsFunc(s.url, func(c rune) bool { return c == '/' || c == '?' })[0]
 		body = fmt.Sprintf(`{"prefixes": [%q]}`, host+token+prefix)

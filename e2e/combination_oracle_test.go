@@ -316,6 +316,8 @@ func (o *comboOracle) checkNotPurged(v *comboVisit, got *comboResponse, doc *com
 
 func (v *comboVisit) checkBody(got *comboResponse, docs []*comboDocument) string {
 	switch {
+	case got.abortErr != nil && len(docs) > 1 && !got.isStream():
+		return fmt.Sprint("an aborted body that mixes ", docs)
 	case !got.successful() || got.abortErr != nil || v.method == http.MethodHead || got.StatusCode == v.resource.status:
 		return ""
 	case got.decodeErr != nil:

@@ -30,6 +30,7 @@ var storageFixedConfigSites = []fixedConfigSite{
 	{"fallback", onApplication, func(d dice, s *comboSite) { probeFallbackResponses(d, s, "") }},
 	{"error-page", onApplication, func(d dice, s *comboSite) { probeFallbackResponses(d, s, ", status: 404") }},
 	{"try", onApplication, probeTrySetting},
+	{"copies", onApplication, probeCopiesOfAFile},
 	{"s3-server", onApplication, probeS3Server},
 	{"range-faults", onApplication, probeRangeFaults},
 	{"checked", onApplication, probeCheckedRequests},

@@ -16,6 +16,7 @@ package e2e
 //  7. At the end, nobody holds a share of any limit, or a part of the memory reserve.
 //  8. Bytes that the origin has sent only to a credential reach nobody else, unless the origin has permitted that.
 //  9. A prefetch that edge has offered reaches no origin and no login service.
+//  10. A download ends with the version that it began with, whatever is purged, and an aborted body is never mixed.
 //
 // Probes, which are fixed series of requests to sites with fixed settings, precede the random traffic. Two of the
 // four fixed seeds have sites with missing files instead. The last rounds each fill one resource, such as the disk or
@@ -73,6 +74,7 @@ func TestCombinations(t *testing.T) {
 	}
 	if !testlevel.Full() { // one node, without a second compilation
 		runCombination(t, filepath.Join(binDir, "edge"), 1, coverage, time.Microsecond, true)
+		runDownloads(t, filepath.Join(binDir, "edge"))
 		return
 	}
 	program := comboProgram(t)
@@ -81,6 +83,7 @@ func TestCombinations(t *testing.T) {
 		// two locations.
 		runCombination(t, program, seed+1, coverage, time.Microsecond, seed == 0 || seed == 3)
 	}
+	runDownloads(t, program)
 	runDiskHits(t, program)
 	runFullDisk(t, program)
 	runSpareHandlers(t, program, coverage)

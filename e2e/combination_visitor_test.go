@@ -92,6 +92,7 @@ type comboVisit struct {
 	mustBeRefused        bool         // the request must be refused, whatever the visitor's rights
 	mustBePrivate        bool         // the response must forbid sharing
 	beforeOriginResponse func()       // called by the origin before it responds
+	afterHeader          func()       // called by the visitor before it reads the body; may be nil
 	memoryIsLow          bool         // so the request may get 503
 	cancelsEarly         bool         // cancels the request while the origin works on it
 	bodyWithoutLength    bool         // sends the body without a length
@@ -232,7 +233,7 @@ func (v *comboVisit) send() *comboResponse {
 	if strings.HasPrefix(v.token+v.path, "//") { // otherwise parsed as an authority
 		req.URL.Opaque = "//" + req.Host + v.target()
 	}
-	a, err := v.client.tryDo(req)
+	a, err := v.client.tryDoWithPause(req, v.afterHeader)
 	if got.abortErr = err; a.Response != nil {
 		got.Response = *a.Response
 		got.body, got.decodeErr = v.decode(a.Header.Get("Content-Encoding"), a.body)
