@@ -23,7 +23,7 @@ type fixedConfigSite struct {
 var fixedConfigBaseFeatures = []string{"server", "directory", "published", "shield"}
 
 func (r *comboRound) addFixedConfigSites() {
-	for _, topic := range slices.Concat(cacheKeyFixedConfigSites, storageFixedConfigSites, accessFixedConfigSites, changeFixedConfigSites, loginFixedConfigSites, journeyFixedConfigSites, shippedConfigSites(r)) {
+	for _, topic := range slices.Concat(cacheKeyFixedConfigSites, storageFixedConfigSites, accessFixedConfigSites, changeFixedConfigSites, fileFixedConfigSites, loginFixedConfigSites, journeyFixedConfigSites, shippedConfigSites(r)) {
 		s := newComboSite(r, topic.name, topic.backend)
 		d := newDice(r.seed, s.name)
 		for _, f := range comboFeatures {

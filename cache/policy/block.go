@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"unsafe"
 
+	"edgecdn/internal/filechange"
 	"edgecdn/request/message"
 )
 
@@ -22,7 +23,11 @@ func Prepare(header []byte, encoders *[message.ProtoCount]message.Encoder) (*Res
 	}
 	const fieldSize, responseSize = 32, 256
 	block := len(header) // an estimate: few objects are requested over several protocols
-	return p, int64(block + responseSize + fieldSize*(len(p.trailers)+len(p.varyBy))), nil
+	size := block + responseSize + fieldSize*(len(p.trailers)+len(p.varyBy))
+	if p.MayHaveProof() {
+		size += filechange.ProofBytesMax
+	}
+	return p, int64(size), nil
 }
 
 const (
@@ -45,6 +50,9 @@ func (p *Response) Block(proto message.Proto, length int64) []byte {
 		return nil
 	}
 	fields := AppendHeader(make([]message.Field, 0, message.TypicalFieldCount), new(message.Request), p, &Selection{Status: p.status, Length: length, Size: length})
+	if p.ValidatesEachUse() { // a hit is as new as its Proof's check, so it gets the current Date
+		fields = message.Drop(fields, "date")
+	}
 	b := bytes.Clone(p.encoders[proto-1](make([]byte, blockPrefixBytes, 1024), p.status, fields))
 	binary.LittleEndian.PutUint32(b, uint32(len(b)-blockPrefixBytes))
 	if len(b) <= headerBlockBytesMax {

@@ -106,8 +106,8 @@ func (p *Response) HasClientTTL(rt *route.Route) bool {
 	return strings.HasSuffix(control, message.ClientTTLDirective)
 }
 
-// RestartClientTTL resets Date and Age.
-func RestartClientTTL(r *message.Request, fields []message.Field) []message.Field {
+// ResetAge removes Age, and sets Date to the current time.
+func ResetAge(r *message.Request, fields []message.Field) []message.Field {
 	fields = slices.DeleteFunc(fields, func(f message.Field) bool { return f.Name == "age" || f.Name == "date" })
 	return append(fields, message.Field{"date", r.Date(time.Now())})
 }

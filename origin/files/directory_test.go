@@ -72,7 +72,7 @@ func (f *fixture) do(method, target string, fields ...string) (*http.Response, e
 	for i := 0; i < len(fields); i += 2 {
 		r.Header.Add(fields[i], fields[i+1])
 	}
-	return f.Serve(r, target, time.Now())
+	return f.Serve(r, target, time.Now(), nil)
 }
 
 // fetch is like do, but also reads the body.
