@@ -1,6 +1,6 @@
 package main
 
-// browser.go measures what browsers ask for besides hits: text that must be compressed, a directory and an upload.
+// browser.go measures what browsers ask for besides hits: text that must be compressed, and an upload.
 
 import (
 	"context"
@@ -21,19 +21,15 @@ const (
 	textMissRow = "miss of text, 100kB"
 )
 
-// browserRoutes follows edgeConfig, and needs the origin that browserOrigins adds.
+// browserRoutes follows edgeConfig.
 const browserRoutes = `    routes:
-      - {path: /files/*, origin: files}
       - {path: /text/99kB.html, cache: {compress: {passing: true}}}
       - {path: /text/98kB.html, replace: {texts: {"https://old.example.com": "https://www.example.com"}}}
 `
 
-// browserLocations are the same for nginx. Like edge, it looks at the directory for each request, and compresses no
-// private page unless it is told to. Without a lookup, its usual Cache-Status would end in a space, which h2load rejects.
-const browserLocations = `location /files/ {
-	root {dir}/../www; open_file_cache off; gzip off; add_header Cache-Status nginx;
-}
-location = /text/98kB.html {
+// browserLocations are the same for nginx. Like edge, it compresses no private page unless it is told to. Without a
+// lookup, its usual Cache-Status would end in a space, which h2load rejects.
+const browserLocations = `location = /text/98kB.html {
 	proxy_pass http://origin; gzip off;
 	sub_filter https://old.example.com https://www.example.com; sub_filter_once off;
 }
@@ -57,7 +53,6 @@ func browserRows() []browserRow {
 		{row: get("miss of text, 5kB", "/text/5kB.html?new", true), compressed: true},
 		{row: get("passed text, 99kB", "/text/99kB.html?private", false), compressed: true},
 		{row: get("replace, 98kB", "/text/98kB.html?private", false), wantText: "https://www.example.com"},
-		{row: get("directory, 1kB", "/files/a.txt", false), wantText: "file"},
 		{row: upload, wantText: "1000000"},
 	}
 }
@@ -65,9 +60,9 @@ func browserRows() []browserRow {
 func browserTopic(s *suite) *benchmarkTopic {
 	t := &benchmarkTopic{
 		name:  "browser",
-		title: "A browser's misses of text, a directory and an upload",
+		title: "A browser's misses of text, and an upload",
 		description: "h2load, HTTP/2 with TLS, 4 connections of 4 streams, and a browser's Accept-Encoding. " +
-			"The text is generated HTML. nginx uses gzip at level 4. The directory has no TTL.",
+			"The text is generated HTML. nginx uses gzip at level 4.",
 		note:         "nginx streams the upload, while edge reads it first, so that a slow client holds no origin connection.",
 		extraServers: []serverStarter{s.newEdgeForBrowsers, s.newNginxForBrowsers},
 		prepare:      prepareBrowserRow,
@@ -79,22 +74,8 @@ func browserTopic(s *suite) *benchmarkTopic {
 	return t
 }
 
-// browserOrigins writes the directory, and returns the origins for browserRoutes.
-func (s *suite) browserOrigins() (string, error) {
-	folder := filepath.Join(s.dir, "www", "files")
-	if err := os.MkdirAll(folder, 0o755); err != nil {
-		return "", err
-	}
-	origins := fmt.Sprintf("{url: %s}\n  files: {directory: %s}", s.originURL, filepath.Dir(folder))
-	return origins, os.WriteFile(filepath.Join(folder, "a.txt"), []byte(strings.Repeat("file", 250)), 0o644)
-}
-
 func (s *suite) newEdgeForBrowsers(ctx context.Context) (*server, error) {
-	origins, err := s.browserOrigins()
-	if err != nil {
-		return nil, err
-	}
-	return s.startEdgeNode(ctx, "edge-"+rand.Text()[:8], origins, "combined", browserRoutes)
+	return s.startEdgeNode(ctx, "edge-"+rand.Text()[:8], "{url: "+s.originURL+"}", "combined", browserRoutes)
 }
 
 func (s *suite) newNginxForBrowsers(ctx context.Context) (*server, error) {

@@ -39,6 +39,10 @@ type row struct {
 	postQuantum bool   // the client offers X25519MLKEM768 as well as X25519
 	uniqueURLs  bool   // each request has a new URL
 	postBody    string // if set, wrk sends it in a POST
+	// Only h2loadEach uses these fields.
+	plainHTTP bool   // HTTP/1.1 without TLS, instead of HTTP/2
+	header    string // a further request header
+	status    int    // of all responses; 0 means 200
 }
 
 func (r *row) method() string {

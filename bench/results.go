@@ -127,7 +127,7 @@ Figures that vary between runs have two or three significant digits. Ratios are 
 var topicPageOrder = []string{
 	"visits", "journeys", "shop", "gallery", "workload", "offload", "cookies", "network", "failover",
 	"http1", "http1-tls", "http2", "http3",
-	"disk", "disk-tls", "visitor", "browser", "miss", "pass", "pass-tls", "pass-h2", "handshakes", "origin-handshakes",
+	"disk", "disk-tls", "files", "visitor", "browser", "miss", "pass", "pass-tls", "pass-h2", "handshakes", "origin-handshakes",
 	"overload", "uplink", "latency", "large", "idle", "layer4-tcp", "layer4-udp", "dns", "steering",
 }
 

@@ -63,7 +63,7 @@ func allBenchmarkTopics(s *suite) []*benchmarkTopic {
 			servers:     []*server{s.edgeNode, s.netHTTPServer}, rows: rowsBySize(8, 10), prepare: prepareHTTP3, load: loadHTTP3,
 			extraServers: []serverStarter{s.startNgtcp2},
 		},
-		visitorTopic(s), browserTopic(s), missTopic(s), passTopic(s), passTLSTopic(s), passH2Topic(s),
+		filesTopic(s), visitorTopic(s), browserTopic(s), missTopic(s), passTopic(s), passTLSTopic(s), passH2Topic(s),
 		{
 			name: "disk", title: "Disk hits from the page cache", note: diskNote, description: fmt.Sprintf("wrk, 32 connections, %d URLs in turn; edge has a 16 MiB memory cache.", diskURLs),
 			servers: []*server{s.edgeWithDisk, s.nginx, s.nginxNoPush}, prepare: prepareDisk, load: loadWrk,

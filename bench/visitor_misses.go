@@ -4,6 +4,7 @@ package main
 // once, which hides what a server pays for waiting.
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -141,34 +142,53 @@ func loadVisitors(ctx context.Context, _ *suite, target *server, spec *row, d ti
 // h2load all request the same URLs.
 func h2loadEach(ctx context.Context, target *server, spec *row, requests int, args []string) (int64, error) {
 	args = append(args, "-n", strconv.Itoa(requests), "-m", strconv.Itoa(spec.streams), "-i", "-")
+	protocol := "h2"
+	if spec.plainHTTP {
+		protocol = "http/1.1"
+		args = append(args, "--h1")
+	}
+	if spec.header != "" {
+		args = append(args, "-H", spec.header)
+	}
+	statuses := fmt.Sprintf(" %d %dxx", requests, cmp.Or(spec.status, 200)/100)
 	var loops loopGroup
-	for range spec.connections {
+	for connection := range spec.connections {
 		cmd := exec.CommandContext(ctx, "h2load", args...)
-		cmd.Stdin = strings.NewReader(visitorURLs(target, spec, requests))
+		cmd.Stdin = strings.NewReader(visitorURLs(target, spec, connection, requests))
 		loops.run(func() (int64, error) {
 			out, err := cmd.CombinedOutput()
 			if err != nil {
 				return 0, fmt.Errorf("h2load: %w\n%s", err, out)
 			}
-			if !strings.Contains(string(out), "Application protocol: h2") {
-				return 0, fmt.Errorf("h2load did not use HTTP/2:\n%s", out)
+			for _, want := range []string{"Application protocol: " + protocol, statuses, " 0 errored"} {
+				if !strings.Contains(string(out), want) {
+					return 0, fmt.Errorf("h2load did not report %q for %s:\n%s", want, target.name, out)
+				}
 			}
-			return parseH2load(string(out))
+			return int64(requests), nil
 		})
 	}
 	return loops.wait()
 }
 
-// visitorURLs returns the URLs of one connection, each on a line. h2load requests them in rotation.
-func visitorURLs(target *server, spec *row, requests int) string {
-	url := "https://" + target.tlsAddr + spec.paths[0]
+// visitorURLs returns the URLs of one connection, each on a line. h2load requests them in rotation. Each connection
+// begins at another of the row's paths.
+func visitorURLs(target *server, spec *row, connection, requests int) string {
+	base := "https://" + target.tlsAddr
+	if spec.plainHTTP {
+		base = "http://" + target.plainAddr
+	}
 	if !spec.uniqueURLs {
-		return url + "\n"
+		requests = min(requests, len(spec.paths))
 	}
 	var lines strings.Builder
-	connection := rand.Text()
+	first, unique := connection*len(spec.paths)/spec.connections, rand.Text()
 	for n := range requests {
-		fmt.Fprintf(&lines, "%s&fresh=%s-%d\n", url, connection, n)
+		lines.WriteString(base + spec.paths[(first+n)%len(spec.paths)])
+		if spec.uniqueURLs {
+			fmt.Fprintf(&lines, "&fresh=%s-%d", unique, n)
+		}
+		lines.WriteByte('\n')
 	}
 	return lines.String()
 }

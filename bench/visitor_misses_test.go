@@ -12,7 +12,7 @@ import (
 
 func TestStoredVisitorRequestsNeverRepeatAURL(t *testing.T) {
 	stored := &visitorRows()[1]
-	urls := strings.Fields(visitorURLs(&server{}, stored, 3) + visitorURLs(&server{}, stored, 3))
+	urls := strings.Fields(visitorURLs(&server{}, stored, 0, 3) + visitorURLs(&server{}, stored, 0, 3))
 	slices.Sort(urls)
 	if got := len(slices.Compact(urls)); got != 6 {
 		t.Errorf("two connections of 3 requests have %d different URLs, want 6", got)
