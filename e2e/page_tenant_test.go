@@ -100,7 +100,8 @@ func (p *pageTab) testLostConnectionsOfASite() {
 	p.eval("window.fetch = connected")
 	p.await("text('#past').includes('Server errors') && !text('#notice')")
 
-	const cut = "window.connected = fetch, window.fetch = () => Promise.reject(new TypeError())"
+	const cut = `window.connected = fetch, window.fetch = (url) => String(url).startsWith("v1/")
+		? Promise.reject(new TypeError()) : connected(url)`
 	p.must(chromedp.Call(p.ctx, page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{Source: cut}))
 	p.must(nil, chromedp.Do(p.ctx, chromedp.Reload()))
 	p.awaitText("#offline", "No data arrives from the node")

@@ -77,7 +77,7 @@ func (p *pageTab) testPurgeForm() {
 	p.submitWith(targets, " ")
 	p.awaitFieldError("targets", `^What to purge\s+Nothing is listed`)
 	p.submitWith(targets, "www.example.com/"+strings.Repeat("x", 9000))
-	p.awaitFieldError("targets", `^What to purge\s+"www.{50,70}": is longer than`)
+	p.awaitFieldError("targets", `^What to purge\s+"https://www.{40,60}": is longer than`)
 	p.submitWith(targets, "www.example.com/"+strings.Repeat("x", 5000)+"\nwww.example.com/café\nww.example.com/robots.txt")
 	p.awaitText("#preview", "does not serve the host ww.example.com")
 	p.focusAndPressEnter("[data-action=purge]")
