@@ -166,6 +166,7 @@ func TestMeasuresPage(t *testing.T) {
 
 	p.focusAndPressEnter("[data-action=signOut]")
 	p.signIn(p.readOnlyToken)
+	p.focusAndPressEnter("nav [href='#measures']")
 	p.awaitText("#measure-list", "Maintenance")
 	p.await("!visible('#measure-form, [data-action=endMeasure]').length")
 	if errors := p.errors.String(); errors != "" {
