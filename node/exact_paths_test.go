@@ -72,3 +72,21 @@ hosts:
 		"GET /app/site.css | X-Say: Content-Type: text/css > 200",
 		"GET /app/assets/a.css"+html+" > 200", "GET /other.css"+html+" > 200", "POST /other.css > 200")
 }
+
+func TestListWithoutItemsOpensNothing(t *testing.T) {
+	s := startRuleSite(t, `origins: {web: {url: WEB}}
+hosts:
+  - names: [a.test]
+    origin: web
+    access: {deny: [192.0.2.7]}
+    routes:
+      - path: /admin/*
+        access:
+          allow:
+            # - 127.0.0.1
+      - path: /forum/*
+        access:
+          deny:
+            # - 127.0.0.1`)
+	s.expect("a.test", "GET /admin/ > 403", "GET /forum/ > 200", "GET /forum/ | X-Forwarded-For: 192.0.2.7 > 403")
+}
