@@ -90,3 +90,14 @@ hosts:
             # - 127.0.0.1`)
 	s.expect("a.test", "GET /admin/ > 403", "GET /forum/ > 200", "GET /forum/ | X-Forwarded-For: 192.0.2.7 > 403")
 }
+
+func TestNotFoundHidesAFolder(t *testing.T) {
+	s := startRuleSite(t, `origins: {web: {url: WEB}}
+hosts:
+  - names: [a.test]
+    origin: web
+    routes: [{path: /news/*}]
+    rules: [{when: {path: [/backup, /news]}, respond: {status: 404}}, {when: {path: [/old]}, respond: {status: 410}}]`)
+	s.expect("a.test", "GET /backup > 404", "GET /backup/db.sql > 400", "GET /Backup/a/b > 400", "GET /backups > 200",
+		"GET /news > 404", "GET /news/a > 200", "GET /old > 410", "GET /old/a > 200")
+}

@@ -141,8 +141,7 @@ func (h *Host) checkRule(at string, rule *Rule, earlier []Rule, refuse reporter)
 	checkPolicy(at, &rule.Policy, refuse)
 	checks := []patternCheck{shallowStarProblem, finalSlashProblem}
 	switch {
-	case rule.Access.limitsClients(), rule.respondsWith(http.StatusUnauthorized, http.StatusForbidden),
-		h.ruleMayRemoveMethods(rule, earlier):
+	case rule.Access.limitsClients(), rule.hidesPaths(), h.ruleMayRemoveMethods(rule, earlier):
 		rule.When.reportPatterns(at, checks, refuse)
 	case rule.restricts(): // pages that are gone, and forms, often end in a slash
 		rule.When.reportPatterns(at, []patternCheck{shallowStarProblem}, refuse)
@@ -194,6 +193,8 @@ func (r *Rule) restricts() bool {
 	return r.Access.limitsClients() || r.Methods != nil || blocks
 }
 
-func (r *Rule) respondsWith(statuses ...int) bool {
-	return r.Respond != nil && slices.Contains(statuses, r.Respond.Status)
+// hidesPaths reports whether a rule responds with 401, 403 or 404. A 410 is one deleted page.
+func (r *Rule) hidesPaths() bool {
+	hiding := []int{http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound}
+	return r.Respond != nil && slices.Contains(hiding, r.Respond.Status)
 }

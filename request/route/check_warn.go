@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
-	"net/http"
 	"regexp"
 	"slices"
 	"strings"
@@ -39,9 +38,6 @@ func WarnHosts(hosts []Host, report func(path, warning string)) {
 			var checks []patternCheck
 			if bypass := rule.Cache.Bypass; (bypass != nil && *bypass) || len(rule.Access.Rates) > 0 {
 				checks = append(checks, shallowStarProblem)
-			}
-			if rule.respondsWith(http.StatusNotFound) { // it may hide a folder, or stand for one deleted page
-				checks = append(checks, finalSlashProblem)
 			}
 			rule.When.reportPatterns(at, checks, r)
 			warnOverridden(at, h.Rules, k, r)

@@ -6,7 +6,6 @@ package route
 
 import (
 	"fmt"
-	"net/http"
 	"reflect"
 	"slices"
 	"strings"
@@ -55,7 +54,7 @@ func (r *Rule) closedFolders() []closedFolder {
 			}
 		}
 	}
-	if r.Access.limitsClients() || r.respondsWith(http.StatusUnauthorized, http.StatusForbidden) {
+	if r.Access.limitsClients() || r.hidesPaths() {
 		add(r.When.Path, false)
 	}
 	if r.Access.opens() {

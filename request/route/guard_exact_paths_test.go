@@ -115,7 +115,7 @@ func TestOtherRulesForExactPaths(t *testing.T) {
 			open: "/ /admin-help", closed: "/admin/users /Admin/users",
 		},
 		"both spellings of a page": {rule: Rule{When: whenPath("/a", "/a/"), Policy: loginPolicy}, closed: "/a/b"},
-		"a page that is gone":      {rule: Rule{When: whenPath("/a"), Respond: &Respond{Status: 404}}, open: "/a/b"},
+		"a page that is gone":      {rule: Rule{When: whenPath("/a"), Respond: &Respond{Status: 410}}, open: "/a/b"},
 		"a form with a deny list":  {rule: Rule{When: whenPath("/a"), Policy: form}, open: "/a/b"},
 	} {
 		host := simpleHost("web", "*")
