@@ -41,7 +41,7 @@ func probePublicExtension(_ dice, s *comboSite) {
 		s.serve(comboResource{
 			path: fmt.Sprintf("/account/%d.css", i), header: []string{"Content-Type", contentType},
 			reads: func(*comboRequest) string { return "page" }, variantRights: passwordRight,
-			beforeProbes: sendInOrder(guest, memberA.mayFail(), memberA.mayFail(), guest,
+			beforeProbes: sendInOrder(guest, memberA, memberA, guest, memberB, guest,
 				guest.with("Range", "bytes=0-299"), guest.withMethod("POST", "a")),
 		})
 	}

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"edgecdn/request/message"
+	"edgecdn/request/route"
 )
 
 const withheldText = "this path is public only as a static file, but the origin responded with HTML or JSON\n"
@@ -21,13 +22,13 @@ func mayBePage(f message.Field) bool {
 		return false
 	}
 	mediaType, _, _ := strings.Cut(strings.ToLower(f.Value), ";")
-	return strings.Contains(mediaType, "html") || strings.Contains(mediaType, "json") ||
-		strings.Contains(mediaType, "multipart/byteranges")
+	isData := strings.Contains(mediaType, "json") && !strings.HasPrefix(mediaType, "model/") // as model/gltf+json
+	return isData || strings.Contains(mediaType, "html") || strings.Contains(mediaType, "multipart/byteranges")
 }
 
-// withholdPage replaces the body of HTML or JSON. A success becomes a 403, because a password would not help. A
+// withholdPage replaces the body of HTML or JSON. A success becomes a 401 if a password would help, or else a 403. A
 // redirect or an error keeps its status and its meaning, so that a missing file stays a 404.
-func withholdPage(resp *http.Response, fields []message.Field) (*http.Response, []message.Field) {
+func withholdPage(resp *http.Response, fields []message.Field, password *route.Passwords) (*http.Response, []message.Field) {
 	if resp.StatusCode == http.StatusNotModified || !slices.ContainsFunc(fields, mayBePage) {
 		return resp, fields
 	}
@@ -36,6 +37,10 @@ func withholdPage(resp *http.Response, fields []message.Field) (*http.Response, 
 	if status < http.StatusMultipleChoices {
 		status = http.StatusForbidden
 		kept = []message.Field{{"cache-control", "no-store"}}
+		if password != nil {
+			status = http.StatusUnauthorized
+			kept = append(kept, message.Field{"www-authenticate", password.Challenge})
+		}
 	} else {
 		kept = slices.DeleteFunc(slices.Clone(fields), describesBody)
 	}

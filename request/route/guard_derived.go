@@ -40,17 +40,15 @@ func (in *accessCheck) checkDerivedPaths() (*Route, error) {
 	for _, origin := range in.effectiveRoute.Fallbacks {
 		found |= in.checkOrigin(origin)
 	}
-	if in.opensExtensions && in.isOpenedByExtension() {
-		if !in.request.mayOnlyRead() {
-			return nil, errWriteByExtension
-		}
-		found |= openedByExtension
-	}
+	byExtension, lifted := in.checkExtension()
+	found |= byExtension
 	switch {
+	case byExtension == openedByExtension && !in.request.mayOnlyRead():
+		return nil, errWriteByExtension
 	case found&restrictedPath != 0:
 		return nil, ErrAmbiguous
-	case found != unrestricted:
-		return in.effectiveRoute.restrictedVariant(found), nil
+	case found != unrestricted || lifted.Required():
+		return in.effectiveRoute.restrictedVariant(found, lifted), nil
 	}
 	return in.effectiveRoute, nil
 }
@@ -58,53 +56,33 @@ func (in *accessCheck) checkDerivedPaths() (*Route, error) {
 // restrictedVariants caches the results of restrictedVariant, indexed by accessFindings.
 type restrictedVariants [restrictedPath]atomic.Pointer[Route]
 
-// restrictedVariant returns r with the flags that keep origins from restricted files, or Bypass.
-// It has its own cache key, because other clients may be allowed to get the restricted file.
-func (r *Route) restrictedVariant(f accessFindings) *Route {
-	if r.restrictedVariants[f].Load() == nil {
-		out := *r
-		if out.ExactPathOnly = f&restrictedTryCandidate != 0; out.ExactPathOnly {
-			out.RulesKey += "literal"
+// restrictedVariant returns r with the flags that keep origins from restricted files, or Bypass. It has its own cache
+// key, because other clients may be allowed to get the restricted file. lifted is a result of checkExtension.
+func (r *Route) restrictedVariant(f accessFindings, lifted Credentials) *Route {
+	if known := r.restrictedVariants[f].Load(); known != nil && known.LiftedChecks == lifted {
+		return known
+	}
+	out := *r
+	out.findings = f
+	out.LiftedChecks = lifted
+	mark := func(finding accessFindings, keyPart string) bool {
+		if f&finding != 0 {
+			out.RulesKey += keyPart
 		}
-		if out.RootNotFoundPageOnly = f&restrictedNotFound != 0; out.RootNotFoundPageOnly {
-			out.RulesKey += "top404"
-		}
-		out.NoFixedTry = f&restrictedFixedTry != 0
-		if out.NoFixedTry {
-			out.RulesKey += "nofixed"
-		}
-		out.NoRootNotFoundPage = f&restrictedRootNotFound != 0
-		if out.NoRootNotFoundPage {
-			out.RulesKey += "no404"
-		}
-		out.FilesOnly = f&openedByExtension != 0
-		if out.FilesOnly {
-			out.RulesKey += "files"
-		}
-		out.Bypass = out.Bypass || f&ambiguousPath != 0
-		r.restrictedVariants[f].CompareAndSwap(nil, &out)
+		return f&finding != 0
 	}
-	return r.restrictedVariants[f].Load()
-}
-
-// findings is the inverse of restrictedVariant, except for Bypass.
-func (r *Route) findings() (f accessFindings) {
-	if r.ExactPathOnly {
-		f |= restrictedTryCandidate
+	out.ExactPathOnly = mark(restrictedTryCandidate, "literal")
+	out.RootNotFoundPageOnly = mark(restrictedNotFound, "top404")
+	out.NoFixedTry = mark(restrictedFixedTry, "nofixed")
+	out.NoRootNotFoundPage = mark(restrictedRootNotFound, "no404")
+	out.FilesOnly = mark(openedByExtension, "files")
+	out.Bypass = out.Bypass || f&ambiguousPath != 0
+	if lifted.Required() && !out.FilesOnly {
+		out.Credentials = lifted
+		out.NoShare = true // other nodes do not get the password, and so would choose FilesOnly
 	}
-	if r.RootNotFoundPageOnly {
-		f |= restrictedNotFound
-	}
-	if r.NoFixedTry {
-		f |= restrictedFixedTry
-	}
-	if r.NoRootNotFoundPage {
-		f |= restrictedRootNotFound
-	}
-	if r.FilesOnly {
-		f |= openedByExtension
-	}
-	return f
+	r.restrictedVariants[f].Store(&out)
+	return &out
 }
 
 // checkOrigin checks the paths that one origin may serve for the request.

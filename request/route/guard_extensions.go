@@ -2,8 +2,8 @@ package route
 
 // guard_extensions.go finds the requests that only their file extension has let in. A public rule for "*.css" also matches
 // /account.css and /account/a.css, which some applications answer with the account's page. The guard cannot know
-// that, so it marks the route with FilesOnly, and package proxy judges the response. A write would have its effect
-// before there is a response, so the guard refuses it.
+// that, so it marks the route with FilesOnly, and package proxy judges the response. An extension excuses neither a
+// request that has a password nor a write, which would have its effect before there is a response.
 
 import (
 	"fmt"
@@ -12,7 +12,7 @@ import (
 	"strings"
 )
 
-// errWriteByExtension is the ErrAmbiguous of a write that only its file extension has let in.
+// errWriteByExtension is the ErrAmbiguous of a write that no credentials would admit without its file extension.
 var errWriteByExtension = fmt.Errorf("%w: its extension makes it public only for GET, HEAD and OPTIONS", ErrAmbiguous)
 
 // pageExtensions are those of HTML, JSON and the scripts that generate them. A rule that opens them means such
@@ -85,19 +85,44 @@ func (in *accessCheck) rulesWithoutExtension() uint64 {
 // mayOnlyRead reports whether the method is GET, HEAD or the OPTIONS of a browser's CORS check.
 func (r *Request) mayOnlyRead() bool { return r.isRead() || r.Method == http.MethodOptions }
 
-// isOpenedByExtension reports whether the request may reach a server, and would be refused or checked if it had no
-// file extension.
-func (in *accessCheck) isOpenedByExtension() bool {
-	applied, remaining := in.effectiveRoute, in.rulesWithoutExtension()
-	if remaining == applied.MatchedRules {
-		return false
+// hasPassword reports whether the request tries Basic authentication.
+func (r *Request) hasPassword() bool {
+	return slices.ContainsFunc(r.Fields, func(f struct{ Name, Value string }) bool {
+		scheme, _ := cutByte(f.Value, ' ')
+		return f.Name == "authorization" && strings.EqualFold(scheme, "Basic")
+	})
+}
+
+// checkExtension finds a request that may reach a server, and would be refused or checked if it had no file extension.
+// lifted has those checks, if they can admit the request. For a read that is only a password: any cookie could be a
+// login, and a login page needs its style sheet. Unless found is openedByExtension, the request must pass lifted.
+func (in *accessCheck) checkExtension() (found accessFindings, lifted Credentials) {
+	if !in.opensExtensions {
+		return unrestricted, lifted
 	}
-	if !in.isServer(applied.Origin) && !slices.ContainsFunc(applied.Fallbacks, in.isServer) {
-		return false
+	applied, remaining := in.effectiveRoute, in.rulesWithoutExtension()
+	if remaining == applied.MatchedRules || (!in.isServer(applied.Origin) && !slices.ContainsFunc(applied.Fallbacks, in.isServer)) {
+		return unrestricted, lifted
 	}
 	want := in.host.route(applied.entry).restrictions(remaining)
 	want.methods = nil
-	return want.refuses(&in.request) || !in.passesChecks(&want.credentials)
+	withPassword := applied.Credentials
+	withPassword.Passwords = want.credentials.Passwords
+	settings := in.host.shared.checkSettings
+	switch {
+	case want.refuses(&in.request):
+	case in.passesChecks(&want.credentials):
+		return unrestricted, lifted
+	case !settings.covers(&want.credentials, &applied.Credentials): // the rule has checks of its own
+	case !in.request.mayOnlyRead():
+		return unrestricted, want.credentials
+	case !settings.covers(&withPassword, &want.credentials):
+	case in.request.hasPassword():
+		return unrestricted, want.credentials
+	default:
+		lifted = want.credentials
+	}
+	return openedByExtension, lifted
 }
 
 func (g *guard) isServer(origin string) bool {

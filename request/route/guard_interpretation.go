@@ -59,7 +59,7 @@ func (r *Route) applyNonNormal(sent interpretation, path string, req *Request) (
 	}
 	for _, candidate := range candidates {
 		if admitted, err := sent.route.checkAccessGuard(candidate, req); err == nil {
-			return candidate.restrictedVariant(admitted.findings() | ambiguousPath), nil
+			return candidate.restrictedVariant(admitted.findings|ambiguousPath, admitted.LiftedChecks), nil
 		}
 	}
 	return nil, ErrAmbiguous
