@@ -79,6 +79,10 @@ func (d *decoder) includeFiles(c *Config, mainBytes int) {
 		names, err := matchFiles(d.fileName, pattern)
 		if err != nil {
 			fail(path, err)
+		} else if len(names) == 0 {
+			if others, _ := matchFiles(d.fileName, filepath.Join(filepath.Dir(pattern), "*")); others != nil {
+				d.warn(path, fmt.Sprintf("%q matches no file, not even %s", pattern, others[0]))
+			}
 		}
 		for _, name := range names {
 			if _, known := c.includedDigests[name]; known || d.aborted {

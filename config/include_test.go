@@ -144,6 +144,18 @@ func TestEmptyFolderAndRepeatedPatterns(t *testing.T) {
 	}
 }
 
+func TestPatternThatMissesAllFilesOfItsFolderGetsAWarning(t *testing.T) {
+	inFolder(t, "none/.keep", "", "more/c.yml", "",
+		"edge.yaml", strings.Replace(includingFile, "[sites", "[none/*.yaml, more/*.yaml, sites", 1))
+	var got string
+	for _, w := range mustLoad(t, "edge.yaml").Warnings() {
+		got += w.String()
+	}
+	if !strings.Contains(got, `include[1]: "more/*.yaml" matches no file, not even more/c.yml`) || strings.Contains(got, "none/") {
+		t.Errorf("got the warnings %q", got)
+	}
+}
+
 func TestWarningsAndRefusalsNameTheIncludedFile(t *testing.T) {
 	inFolder(t)
 	check := func(next *Config) error {
