@@ -39,7 +39,6 @@ func (s *Server) Serve(ctx context.Context, handler http.Handler) {
 		ReadTimeout: serverIdleTimeout, IdleTimeout: serverIdleTimeout, WriteTimeout: s.protocol.WriteTimeout,
 		ErrorLog:    slog.NewLogLogger(s.log.Handler(), slog.LevelError),
 		BaseContext: func(net.Listener) context.Context { return ctx },
-		ConnContext: func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
 		// A shared fetch carries each of the visitor's headers, whose number the calling node has checked.
 		MaxHeaderValueCount: math.MaxInt,
 		ConnState: func(_ net.Conn, state http.ConnState) {
@@ -62,14 +61,6 @@ func (s *Server) Serve(ctx context.Context, handler http.Handler) {
 
 // Caller returns the authenticated name of the node that sent a request to a Server.
 func Caller(r *http.Request) string { return r.RemoteAddr }
-
-type connKey struct{}
-
-// ConnOf returns the connection on which a Server has received a request, as its listener returned it.
-func ConnOf(r *http.Request) net.Conn {
-	conn, _ := r.Context().Value(connKey{}).(net.Conn)
-	return conn
-}
 
 // ReadJSON decodes the body of a call. It reads the whole body, because only then does net/http cancel
 // the request's context when the caller disconnects.

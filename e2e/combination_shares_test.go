@@ -66,7 +66,7 @@ func (n *neighbourSite) visit(query string) {
 	}
 }
 
-// upload sends a body over each protocol that counts as much as an upload can on a small node.
+// upload sends a body over each protocol that is larger than any buffer without a grant.
 func (n *neighbourSite) upload() {
 	body := strings.Repeat("a", 1<<20)
 	for _, protocol := range comboProtocols {
@@ -170,31 +170,27 @@ func (r *comboRound) awaitLogLines(site *comboSite) {
 // pausedDownloads are requests whose origin pauses after the start of the body.
 type pausedDownloads struct {
 	started  int64
-	paused   atomic.Int64  // responses that the origin has begun
-	turns    chan struct{} // each lets one response complete
+	paused   atomic.Int64 // responses that the origin has begun
 	resumed  context.Context
 	endPause context.CancelFunc
 	visits   sync.WaitGroup
 }
 
 func newPausedDownloads(t *testing.T) *pausedDownloads {
-	p := &pausedDownloads{turns: make(chan struct{}, 1000)}
+	p := new(pausedDownloads)
 	p.resumed, p.endPause = context.WithCancel(t.Context())
 	return p
 }
 
-// respond sends the rest of the document in its turn or after resume. resume aborts the response instead if the resource permits that.
+// respond sends the rest of the document after resume. resume aborts the response instead if the resource permits that.
 func (p *pausedDownloads) respond(w http.ResponseWriter, _ *http.Request, doc *comboDocument) {
 	const startBytes = 4 << 10
 	w.Header().Set("Content-Length", strconv.Itoa(len(doc.body)))
 	sendPart(w, doc.body[:startBytes])
 	p.paused.Add(1)
-	select {
-	case <-p.turns:
-	case <-p.resumed.Done():
-		if doc.resource.mayAbort {
-			panic(http.ErrAbortHandler)
-		}
+	<-p.resumed.Done()
+	if doc.resource.mayAbort {
+		panic(http.ErrAbortHandler)
 	}
 	io.WriteString(w, doc.body[startBytes:])
 }
@@ -227,166 +223,6 @@ func (p *pausedDownloads) fillWriteBuffers(completed, aborted *comboScenario) {
 func (p *pausedDownloads) resume() {
 	p.endPause()
 	p.visits.Wait()
-}
-
-// runMemoryShares first overruns the reserve. One client then takes its share of the memory with uploads, and with
-// responses that it does not read. Last, a site's downloads and then its gRPC calls fill their windows after their admission.
-// These limits have no keys, and follow the node's memory, so the round needs a control group.
-func runMemoryShares(t *testing.T, program string) {
-	const seed = 1 // one node, with 8 MiB of memory for the cache
-	t.Run("shares of memory", func(t *testing.T) {
-		group := newMemoryCgroup(t, 256<<20)
-		r := newComboRound(t, seed, new(counterMap))
-		r.addNodes(program)
-		r.nodeSettings[0].add(`server: {limits: {streams: 1000, stall_timeout: 1h}}`)
-		greedy := newApplicationSite(r, "greedy")
-		greedy.origin.add(`header_timeout: 1h, breaker: {"off": true}`)
-		greedy.probe(comboResource{path: "/page", size: 3000})
-		downloads := newPausedDownloads(t)
-		growing := newApplicationSiteOver(r, "growing", "h2")
-		growing.origin.add(`stall_timeout: 1h`)
-		growing.probe(comboResource{
-			path: "/file", size: growingBodyBytes, header: []string{"Content-Type", "video/mp4", "Cache-Control", "private"},
-			unstorable: true, respond: downloads.respond, mayAbort: true,
-		})
-		calls := newStalledUploads(growing, callsOverHTTP3)
-		neighbour := newNeighbourSite(r)
-		r.fixedConfigSites = []*comboSite{greedy, growing, neighbour.comboSite}
-		defer r.report()
-		r.nodes[0].startInCgroup(t, group, r.configuration(0, r.fixedConfigSites...))
-		r.oracle.visitors = newComboVisitors(t, r.nodes)
-		scenarios := neighbour.findScenarios(r.probeScenarios())
-		page := scenarios[0]
-		page.useHTTPS = true // as the unread responses do
-		page.await("no hit", func() bool { return page.send(guestC).isHit() })
-
-		scenarios[1].endTransfersBeyondReserve(group, downloads, neighbour)
-		awaitEmptyLedgers(t, r.nodes[0].node)
-
-		endUploads := page.stallUploads()
-		neighbour.upload()
-		neighbour.visit("uploads")
-		endUploads()
-		awaitEmptyLedgers(t, r.nodes[0].node)
-
-		readers := newPausedReaders(r, 1<<10)
-		defer readers.resume()
-		page.parkResponses(readers)
-		neighbour.visit("unread")
-		for range 10 { // a connection that holds under 32 KiB is never refused
-			readers.startAndAwait(neighbour.page, withLargeHeader(memberA).withQuery("unread"))
-		}
-		readers.resume()
-		awaitEmptyLedgers(t, r.nodes[0].node)
-
-		readers = newPausedReaders(r, 1<<10)
-		defer readers.resume()
-		defer downloads.resume()
-		readers.startAndAwait(neighbour.page, memberA.withQuery("paused"))
-		scenarios[1].outgrowShare(downloads, readers)
-		neighbour.upload()
-		neighbour.visit("windows")
-		downloads.resume()
-		readers.resume()
-		awaitEmptyLedgers(t, r.nodes[0].node)
-
-		calls.outgrowShare(func() {
-			neighbour.upload()
-			neighbour.visit("calls")
-		})
-		r.wantNoShedding()
-		r.checkNodes()
-	})
-}
-
-// growingBodyBytes is a little more than a window of a small node.
-const growingBodyBytes = 600 << 10
-
-// outgrowShare opens downloads that nobody reads. Only then does it let their origin fill the buffers, a few at a time,
-// until the node ends a download.
-func (s *comboScenario) outgrowShare(downloads *pausedDownloads, readers *pausedReaders) {
-	const count = 300 // their buffers need more memory than the node has
-	r := s.site.round
-	s.useHTTPS = true
-	for i := range count {
-		// The first three visitors are the neighbour's. As a part of the flood, their uploads could be ended too.
-		readers.startAndAwait(s, comboProbe{visitorIndex: 3 + i%5}.withQuery(fmt.Sprint("file=", i)))
-	}
-	r.fillBuffers(downloads.turns, count, readers.protocol == "h1s")
-}
-
-func (r *comboRound) endedTransfers() int64 {
-	return int64(metricSum(r.t, r.nodes[0].node, "edge_memory_transfers_ended_total"))
-}
-
-// fillBuffers gives count transfers their turns, until the node ends a transfer. The node need not end any that wait
-// in sockets, because it may keep those buffers small instead.
-func (r *comboRound) fillBuffers(turns chan<- struct{}, count int, inSockets bool) {
-	const batch = 5
-	before := r.endedTransfers()
-	isEnded := func() bool { return r.endedTransfers() > before }
-	for sent := 0; sent < count && !isEnded(); sent += batch {
-		for range batch {
-			turns <- struct{}{}
-		}
-	}
-	if inSockets {
-		r.awaitStalledOrigins()
-		return
-	}
-	eventually(r.t, "a transfer is ended for its share", isEnded)
-}
-
-// awaitStalledOrigins waits until the buffers are full, so that no more data moves to or from any origin.
-func (r *comboRound) awaitStalledOrigins() {
-	const quiet = 500 * time.Millisecond
-	moved, movedAt := 0.0, time.Now()
-	eventually(r.t, "all transfers have stalled", func() bool {
-		n := r.nodes[0].node
-		if now := metricSum(r.t, n, "edge_origin_sent_bytes_total") + metricSum(r.t, n, "edge_origin_received_bytes_total"); now > moved+diskBodyBytes {
-			moved, movedAt = now, time.Now()
-		}
-		return moved > 0 && time.Since(movedAt) > quiet
-	})
-}
-
-// stallUploads starts uploads whose bodies never arrive, until their client is refused for its share.
-func (s *comboScenario) stallUploads() (end func()) {
-	const batch = 16
-	r := s.site.round
-	c := s.clientOf(r.oracle.visitors[visitorWithoutLogin.visitorIndex], "h1")
-	ctx, cancel := context.WithCancel(r.t.Context())
-	var uploads sync.WaitGroup
-	var refused atomic.Bool
-	upload := func() {
-		body, sender := io.Pipe()
-		context.AfterFunc(ctx, func() { sender.CloseWithError(ctx.Err()) })
-		req := c.request(r.t, http.MethodPost, s.url, body).WithContext(ctx)
-		req.Host = s.site.hostname()
-		req.ContentLength = 2 << 20
-		a, err := c.tryDo(req)
-		if err == nil && a.StatusCode == http.StatusServiceUnavailable {
-			refused.Store(true)
-		}
-	}
-	for started := batch; !refused.Load(); started += batch {
-		if started > 256+batch {
-			r.t.Fatalf("%d uploads are open, want their windows to fit in the node's memory", started-batch)
-		}
-		for range batch {
-			uploads.Go(upload)
-		}
-		eventually(r.t, "the uploads are open, or one gets 503", func() bool {
-			return refused.Load() || metricSum(r.t, r.nodes[0].node, "edge_handlers") == float64(started)
-		})
-	}
-	if r.shareRefusals("memory") == 0 {
-		r.t.Error("an upload got 503, want it counted as a refusal for a share of memory")
-	}
-	return func() {
-		cancel()
-		uploads.Wait()
-	}
 }
 
 // withLargeHeader adds 28 kB, which a parked response keeps. HPACK sends each repetition as one byte.
@@ -456,6 +292,7 @@ func (p *pausedReaders) start(s *comboScenario, probe comboProbe) <-chan struct{
 	begun := make(chan struct{})
 	v.client = new(*v.client)
 	v.client.Client = new(*v.client.Client)
+	v.client.Timeout *= 10 // it includes the pause
 	v.client.Transport = pausedTransport{p.transports[v.visitor], func() {
 		p.begun.Add(1)
 		close(begun)

@@ -13,7 +13,7 @@ package e2e
 //  5. Valid requests succeed, a static file that is requested only with cookies becomes a hit, and no node panics.
 //  6. No valid signature appears in logs, API responses or another visitor's response, and a token with hosts sees
 //     no other host.
-//  7. At the end, nobody holds a share of any limit, or a part of the memory reserve.
+//  7. At the end, nobody holds a share of any limit.
 //  8. Bytes that the origin has sent only to a credential reach nobody else, unless the origin has permitted that.
 //  9. A prefetch that edge has offered reaches no origin and no login service.
 //  10. A download ends with the version that it began with, whatever is purged, and an aborted body is never mixed.
@@ -89,10 +89,8 @@ func TestCombinations(t *testing.T) {
 	runSpareHandlers(t, program, coverage)
 	runDiskShares(t, program, coverage)
 	runFrozenDisk(t, program)
-	runMemoryShares(t, program)
-	runSocketShares(t, program)
+	runMemoryFlood(t, program)
 	runConnectionShares(t, program)
-	runTCPMemoryShares(t, program)
 	runFullUplink(t, program)
 	if !t.Failed() {
 		wantComboCoverage(t, coverage, comboShares...)
@@ -197,8 +195,7 @@ func runCombination(t *testing.T, program string, seed uint64, coverage *counter
 	})
 }
 
-// checkNodes fails the test if a node has crashed, has logged released memory, or has not released a share
-// or its memory reserve.
+// checkNodes fails the test if a node has crashed, has logged released memory, or has not released a share.
 func (r *comboRound) checkNodes() {
 	for _, n := range r.nodes {
 		if !n.running() || metricSum(r.t, n.node, "edge_panics_total") > 0 {
@@ -210,9 +207,6 @@ func (r *comboRound) checkNodes() {
 			}
 		}
 		awaitEmptyLedgers(r.t, n.node)
-		eventually(r.t, "no request holds a part of the memory reserve", func() bool {
-			return strings.Contains(n.metrics(r.t), "\nedge_memory_reserve_requests 0\n")
-		})
 	}
 }
 

@@ -93,7 +93,7 @@ type comboVisit struct {
 	mustBePrivate        bool         // the response must forbid sharing
 	beforeOriginResponse func()       // called by the origin before it responds
 	afterHeader          func()       // called by the visitor before it reads the body; may be nil
-	memoryIsLow          bool         // so the request may get 503
+	isInFlood            bool         // so the request may get 503
 	cancelsEarly         bool         // cancels the request while the origin works on it
 	bodyWithoutLength    bool         // sends the body without a length
 	token                string       // the folder token that precedes the path

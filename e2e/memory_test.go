@@ -285,7 +285,7 @@ func (s *workingSet) runSlowDownloads(wave, clients int) {
 			})
 		})
 	}
-	if status := edge(t, "status", "--data", s.node.dataDir); !strings.Contains(status, "requests are refused: memory is low") {
+	if status := edge(t, "status", "--data", s.node.dataDir); !regexp.MustCompile(`requests are refused: (memory is low|.* share of the memory)`).MatchString(status) {
 		t.Errorf("edge status does not show the refusals:\n%s", status)
 	}
 }

@@ -96,19 +96,6 @@ func TestLimitIsShownWhileItIsReached(t *testing.T) {
 	}
 }
 
-func TestReserveIsShownBeforeAnybodyIsRefused(t *testing.T) {
-	var stats gate.Stats
-	stats.ReserveAdmitted.Add(3)
-	var w limitMonitor
-	start := time.Now()
-	for _, after := range []time.Duration{0, limitFadeDelay} {
-		all := w.problems(func(emit metrics.Emitter) { emit.Tagged(&stats) }, start.Add(after))
-		if len(all) != 1 || all[0].What != "requests run in the reserve: memory is low" || all[0].Fading != (after > 0) {
-			t.Errorf("after %v: got %+v, want one warning of the reserve, which fades", after, all)
-		}
-	}
-}
-
 func TestRefusalForAShareIsNotShownAsLowMemory(t *testing.T) {
 	var stats gate.Stats
 	var w limitMonitor

@@ -89,6 +89,10 @@ var (
 	_ = addToTable(view.AreaNodes, "images-unusable", view.Warning,
 		"cache.images has no effect",
 		"None: only the history of release 0.12 has this problem.")
+	// Only histories and nodes of releases before 0.14 have this problem.
+	_ = addToTable(view.AreaNodes, "memory-reserve-admitted", view.Warning,
+		"requests run in the reserve: memory is low",
+		"Upgrade the node: only releases before 0.14 have a reserve.")
 	logsLate = addToTable(view.AreaNodes, "access-logs-late", view.Warning,
 		"access logs for NAME are late",
 		"Repair the destination, or the network to it.")

@@ -4,59 +4,22 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
 
-	"edgecdn/internal/share"
+	"edgecdn/internal/grant"
 	"edgecdn/origin/pool"
 )
-
-// recordedSocket is the count of one connection.
-type recordedSocket struct {
-	share.Socket // for the methods that origins do not call
-	conn         share.Aborter
-
-	mu                sync.Mutex
-	holders           []share.Holder[string]
-	isInUse, isClosed bool
-	moved             atomic.Int64
-}
-
-func (s *recordedSocket) Begin(h share.Holder[string]) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.holders, s.isInUse = append(s.holders, h), true
-}
-
-func (s *recordedSocket) Move(bytes int) { s.moved.Add(int64(bytes)) }
-
-func (s *recordedSocket) End() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.isInUse = false
-}
-
-func (s *recordedSocket) Close() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.isClosed = true
-}
-
-func (m *windowMemory) NewSocket(_ syscall.RawConn, conn share.Aborter) share.Socket {
-	s := &recordedSocket{conn: conn}
-	m.sockets <- s
-	return s
-}
 
 // socketFixture has an HTTP/1.1 origin. /endless sends until it fails, and /unread and /tunnel read only after release.
 type socketFixture struct {
 	*fixture
-	sockets  chan *recordedSocket
+	address  string
 	release  func()
 	requests atomic.Int64
 	tunneled chan int64 // the bytes that a tunnel has received
@@ -65,7 +28,7 @@ type socketFixture struct {
 
 func newSocketFixture(t *testing.T) *socketFixture {
 	released := make(chan struct{})
-	f := &socketFixture{sockets: make(chan *recordedSocket, 8), tunneled: make(chan int64, 1), failures: make(chan error, 8), release: sync.OnceFunc(func() { close(released) })}
+	f := &socketFixture{tunneled: make(chan int64, 1), failures: make(chan error, 8), release: sync.OnceFunc(func() { close(released) })}
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		f.requests.Add(1)
 		var err error
@@ -88,10 +51,10 @@ func newSocketFixture(t *testing.T) *socketFixture {
 			f.failures <- err
 		}
 	}))
+	f.address = server.Listener.Addr().String()
 	t.Cleanup(server.Close)
 	t.Cleanup(f.release)
 	f.fixture = newFixture(t, Config{URL: server.URL, Retries: Retries{Max: new(2)}, Pool: pool.Config{Breaker: pool.Breaker{Consecutive: 1}}})
-	f.CountWindowsIn(&windowMemory{sockets: f.sockets})
 	return f
 }
 
@@ -99,18 +62,9 @@ type endlessBody struct{}
 
 func (endlessBody) Read(p []byte) (int, error) { return len(p), nil }
 
-func (f *socketFixture) send(ctx context.Context, client int, method, target string, body io.Reader) (*http.Response, error) {
-	r := f.request(ctx, method, target, body)
-	r.RemoteAddr = windowClient(client).String()
-	if body != nil {
-		r.ContentLength = 1 << 40
-	}
-	return f.RoundTrip(r)
-}
-
-func (f *socketFixture) wantResponse(client int) {
+func (f *socketFixture) wantResponse() {
 	f.t.Helper()
-	resp, err := f.send(f.t.Context(), client, http.MethodGet, "/", nil)
+	resp, err := f.RoundTrip(f.request(f.t.Context(), http.MethodGet, "/", nil))
 	if err != nil {
 		f.t.Fatal(err)
 	}
@@ -118,74 +72,64 @@ func (f *socketFixture) wantResponse(client int) {
 	resp.Body.Close()
 }
 
-func TestSocketCountsTowardEachOfItsClients(t *testing.T) {
-	f := newSocketFixture(t)
-	var wanted []share.Holder[string]
-	for client := range 2 {
-		f.wantResponse(client)
-		wanted = append(wanted, share.Holder[string]{Client: share.ClientHash(windowClient(client).Addr()), Group: "o"})
+func TestLargeResponseGetsAGrantUntilItsConnectionCloses(t *testing.T) {
+	if !grant.CanLockBuffers() {
+		t.Skip("SKIPPED: the kernel lacks SO_BUF_LOCK")
 	}
-	if s := <-f.sockets; !slices.Equal(s.holders, wanted) || s.isInUse || s.isClosed {
-		t.Errorf("got %+v, want an idle socket that has had the holders %v", s, wanted)
-	}
-}
-
-func TestResponseWhoseSocketOutgrowsItsShareIsEnded(t *testing.T) {
 	f := newSocketFixture(t)
-	resp, err := f.send(t.Context(), 1, http.MethodGet, "/endless", nil)
+	f.wantResponse()
+	want(t, "the promise after a small response", f.grants.Load().Promised("o"), 0)
+	resp, err := f.RoundTrip(f.request(t.Context(), http.MethodGet, "/endless", nil))
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := <-f.sockets
-	if _, err := io.CopyN(io.Discard, resp.Body, 100_000); err != nil || s.moved.Load() < 100_000-h1BufferSize {
-		t.Errorf("got %v after %d reported bytes, want about 100,000", err, s.moved.Load())
-	}
-	s.conn.Abort()
-	<-f.failures // the origin sees the end, although nobody reads
-	if _, err := io.Copy(io.Discard, resp.Body); !errors.Is(err, share.ErrOverMemoryShare) {
-		t.Errorf("got %v, want ErrOverMemoryShare", err)
-	}
+	eventually(t, "a grant is made", func() bool {
+		_, _ = io.CopyN(io.Discard, resp.Body, 1<<20)
+		return f.grants.Load().Promised("o") > 0
+	})
 	resp.Body.Close()
-	want(t, "whether the count has ended", s.isClosed, true)
-	f.wantResponse(2) // the breaker is closed
+	eventually(t, "the grant ends", func() bool { return f.grants.Load().Promised("o") == 0 })
 }
 
 // The kernel would keep the unsent part until the origin reads.
 func TestEndedUploadLeavesNothingInItsSocket(t *testing.T) {
-	for name, wantErr := range map[string]error{"for its share": share.ErrOverMemoryShare, "by its client": context.Canceled} {
-		t.Run(name, func(t *testing.T) {
-			f := newSocketFixture(t)
-			ctx, cancel := context.WithCancel(t.Context())
-			defer cancel()
-			result := make(chan error, 1)
-			go func() {
-				_, err := f.send(ctx, 1, http.MethodPut, "/unread", endlessBody{})
-				result <- err
-			}()
-			s := <-f.sockets
-			f.awaitShutWindow(s)
-			if wantErr == context.Canceled {
-				cancel()
-			} else {
-				s.conn.Abort()
-			}
-			if err := <-result; !errors.Is(err, wantErr) {
-				t.Errorf("got %v, want %v", err, wantErr)
-			}
-			f.release()
-			if err := <-f.failures; !errors.Is(err, syscall.ECONNRESET) {
-				t.Errorf("the origin got %v, want a reset", err)
-			}
-			f.wantResponse(2) // the breaker is closed
-			want(t, "requests", f.requests.Load(), 2)
-		})
+	f := newSocketFixture(t)
+	conn := f.idleConn()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	result := make(chan error, 1)
+	go func() {
+		r := f.request(ctx, http.MethodPut, "/unread", endlessBody{})
+		r.ContentLength = 1 << 40
+		_, err := f.RoundTrip(r)
+		result <- err
+	}()
+	f.awaitShutWindow(conn)
+	cancel()
+	if err := <-result; !errors.Is(err, context.Canceled) {
+		t.Errorf("got %v, want the cancellation", err)
 	}
+	f.release()
+	if err := <-f.failures; !errors.Is(err, syscall.ECONNRESET) {
+		t.Errorf("the origin got %v, want a reset", err)
+	}
+	f.wantResponse() // the breaker is closed
+	want(t, "requests", f.requests.Load(), 3)
 }
 
-func (f *socketFixture) awaitShutWindow(s *recordedSocket) {
+// idleConn sends a request, and returns the connection that the next one will get.
+func (f *socketFixture) idleConn() net.Conn {
+	f.wantResponse()
+	p := &f.upstreamOf("o").endpoints.get(f.address).h1.pool
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.idle[0].tcp
+}
+
+func (f *socketFixture) awaitShutWindow(conn net.Conn) {
 	eventually(f.t, "the origin's window is shut", func() bool {
-		info := tcpInfo(s.conn.(shareAborter).conn.tcp)
-		return f.requests.Load() == 1 && info.Notsent_bytes > 0 && info.Snd_wnd == 0
+		info := tcpInfo(conn)
+		return f.requests.Load() == 2 && info.Notsent_bytes > 0 && info.Snd_wnd == 0
 	})
 }
 
@@ -193,19 +137,20 @@ func TestClosedTunnelDropsItsUnsentDataOnlyIfAWriteIsCut(t *testing.T) {
 	for name, isCut := range map[string]bool{"closed during a write": true, "closed after its last write": false} {
 		t.Run(name, func(t *testing.T) {
 			f := newSocketFixture(t)
+			conn := f.idleConn()
 			r := f.request(t.Context(), http.MethodGet, "/tunnel", nil)
 			r.Header = http.Header{"Upgrade": {"websocket"}, "Connection": {"Upgrade"}}
 			resp, err := f.RoundTrip(r)
 			if err != nil {
 				t.Fatal(err)
 			}
-			tunnel, s := resp.Body.(io.ReadWriteCloser), <-f.sockets
+			tunnel := resp.Body.(io.ReadWriteCloser)
 			var written int64
 			if isCut {
 				go tunnel.Write(make([]byte, 64<<20))
-				f.awaitShutWindow(s)
+				f.awaitShutWindow(conn)
 			}
-			for !isCut && tcpInfo(s.conn.(shareAborter).conn.tcp).Notsent_bytes < 32<<10 {
+			for !isCut && tcpInfo(conn).Notsent_bytes < 32<<10 {
 				n, _ := tunnel.Write(make([]byte, 4<<10))
 				written += int64(n)
 			}

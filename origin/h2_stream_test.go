@@ -51,7 +51,7 @@ func TestHTTP2DeadlinesShareOneTimer(t *testing.T) {
 		"after a long pause":       {[]step{{2 * s, s}, {0, 60 * s}, {2 * s, 0}}, 63 * s},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			up := &upstream{cfg: Config{DialTimeout: 5 * s}, stats: new(Stats), memoryShares: &new(Transport).memoryShares}
+			up := &upstream{cfg: Config{DialTimeout: 5 * s}, stats: new(Stats), grants: &new(Transport).grants}
 			m := new(message)
 			m.Request = httptest.NewRequest("GET", "/", nil)
 			x := newH2Stream(&h2Client{upstream: up, dialer: new(dialer)}, m)

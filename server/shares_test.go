@@ -1,19 +1,16 @@
 package server
 
 import (
-	"errors"
 	"io"
 	"net"
 	"net/http"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/quic-go/quic-go/http3"
 
 	"edgecdn/request/route"
-	"edgecdn/server/gate"
 )
 
 // startWithFullShare returns a server on which a.test has its share of the connections.
@@ -30,7 +27,7 @@ func startWithFullShare(t *testing.T, share int) *edge {
 	return e
 }
 
-// visit requests a host on a new connection with a server name, which may be empty.
+// visit requests a host on a new connection with a server name.
 func visit(t *testing.T, c *client, serverName, host string) (*http.Response, error) {
 	switch transport := c.Transport.(type) {
 	case *http3.Transport:
@@ -57,19 +54,9 @@ func TestSiteWithItsShareOfConnectionsIsRefused(t *testing.T) {
 		awaitClose := func() {
 			eventually(t, c.name+": the refused connection ends", func() bool { return e.gate.Connections.OpenCount() == 64 })
 		}
-		if strings.HasPrefix(c.baseURL, "https") {
-			_, err := visit(t, newClient(), "a.test", "a.test")
-			if err == nil || c.name != "h3" && !errors.Is(err, syscall.ECONNRESET) {
-				t.Errorf("%s: got %v, want a failed handshake, over TCP by a reset", c.name, err)
-			}
-			if failed := e.Stats().Gate.HandshakesFailed.Load(); failed != 0 || e.refusedCount(gate.TooManyConnections) == 0 {
-				t.Errorf("%s: %d handshakes count as failed, want a refusal instead", c.name, failed)
-			}
-			awaitClose()
-		}
-		resp, err := visit(t, c, "", "a.test")
+		resp, err := visit(t, c, "a.test", "a.test")
 		if err != nil || resp.StatusCode != http.StatusServiceUnavailable || resp.Header.Get("Retry-After") == "" {
-			t.Fatalf("%s: without a server name, got %v, %v; want 503 with Retry-After", c.name, resp, err)
+			t.Fatalf("%s: got %v, %v; want 503 with Retry-After", c.name, resp, err)
 		}
 		awaitClose()
 		if resp, err := visit(t, newClient(), "b.test", "b.test"); err != nil || resp.StatusCode != http.StatusOK {

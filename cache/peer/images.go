@@ -98,7 +98,7 @@ func (p *Peers) serveImageCopy(w *writer, hr *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	if p.lowMemory.Load() || !p.memberSnapshot.Load().self.SharesCache {
+	if p.hooks.Memory.IsLow() || !p.memberSnapshot.Load().self.SharesCache {
 		http.Error(w, "the node shares no copies now", http.StatusConflict)
 		return
 	}

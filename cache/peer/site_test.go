@@ -27,7 +27,7 @@ import (
 	"edgecdn/cache/store"
 	"edgecdn/cluster"
 	"edgecdn/config"
-	"edgecdn/internal/share/sharetest"
+	"edgecdn/internal/grant"
 	"edgecdn/origin"
 	"edgecdn/origin/proxy"
 	"edgecdn/request/message"
@@ -87,7 +87,7 @@ type testNode struct {
 	store          *store.Tiered
 	table          atomic.Pointer[route.Table]
 	frontendServer *httptest.Server
-	counts         sharetest.Memory
+	memory         grant.Ledger
 	memberView     atomic.Pointer[[]cluster.Member]
 
 	behindOnPurges, unresponsive, failSends atomic.Bool  // lags on purges; never responds; fails Send
@@ -216,7 +216,7 @@ func (n *testNode) start(cfg *config.Config) {
 	isBucket := func(name string) bool { return name == "bucket" }
 	n.proxy = proxy.New(proxy.Config{Name: n.name, Origin: origins, Unframed: origin.IsCloseDelimited, ReadOnly: isBucket})
 	n.cache = cache.New(cache.Config{Store: n.store, Proxy: n.proxy, Match: n.match})
-	n.peers = New(configWith(time.Minute), Hooks{Cluster: n, Purges: n, Cache: n.cache, Match: n.match, Memory: &n.counts}, log)
+	n.peers = New(configWith(time.Minute), Hooks{Cluster: n, Purges: n, Cache: n.cache, Match: n.match, Memory: &n.memory}, log)
 	n.cache.SetPeers(n.peers)
 	n.frontendServer = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		n.cache.ServeHTTP(w, r.WithContext(message.NewContext(r.Context(), n.request(r.Method, r.RequestURI, r.Header))))

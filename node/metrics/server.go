@@ -75,7 +75,6 @@ func (emit Emitter) Server(s *gate.Stats) {
 	emit.shares(SharedHandlers, &s.HandlerShares)
 	emit.shares(SharedLasting, &s.LastingShares)
 	emit.shareRefusals(SharedConnections, s.ConnectionShares.Refused.Load())
-	emit.shareRefusals(SharedTCPMemory, s.TCPMemoryShares.Refused.Load())
 	overMemoryShare := s.MemoryShares.Refused.Load() // once, because limitTotals subtracts one sample from the other
 	emit.shareRefusals(SharedMemory, overMemoryShare)
 	emit.ShareHolders(SharedMemory, s.MemoryShares.Holders())
@@ -87,7 +86,6 @@ func (emit Emitter) Server(s *gate.Stats) {
 		{"handlers", s.HandlersRefused.Load()},
 		{"lasting", s.LastingRefused.Load()},
 		{"memory", s.MemoryRefused.Load() + overMemoryShare},
-		{"tcp_memory", s.TCPMemoryRefused.Load()},
 		{"header_bytes", s.HeadersRefused.Load()},
 		{"early_data", s.Early.Load()},
 		{"malformed", s.Malformed.Load()},

@@ -15,7 +15,6 @@ const (
 	SharedLasting           SharedResource = "lasting"
 	SharedConnections       SharedResource = "connections"
 	SharedMemory            SharedResource = "memory"
-	SharedTCPMemory         SharedResource = "tcp_memory"
 	SharedUnreadResponses   SharedResource = "unread_responses"
 	SharedPeerRequests      SharedResource = "peer_requests"
 	SharedWriteBuffers      SharedResource = "write_buffers"

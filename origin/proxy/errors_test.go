@@ -4,11 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"testing"
 	"time"
 
-	"edgecdn/internal/share"
 	"edgecdn/internal/ticket"
 	"edgecdn/request/message"
 	"edgecdn/request/route"
@@ -86,11 +84,4 @@ func TestCanceledRequestGetsNoFallbackOrResponse(t *testing.T) {
 	want(t, "aborted", f.passThrough(f.w), true)
 	want(t, "requests", f.origin.requestLog(), "main /a")
 	want(t, "headers", len(f.w.Header()), 0)
-}
-
-func TestResponseBeyondAShareOfMemoryDoesNotBlameTheOrigin(t *testing.T) {
-	text := busyText(fmt.Errorf("origin: %w", share.ErrOverMemoryShare))
-	if !strings.Contains(text, "memory") || strings.Contains(text, "busy") {
-		t.Errorf("got %q, want a text about the node's memory", text)
-	}
 }

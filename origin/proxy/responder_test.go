@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"edgecdn/internal/buffers"
-	"edgecdn/internal/share"
 	"edgecdn/internal/trace"
 	"edgecdn/request/route"
 )
@@ -68,11 +67,9 @@ func TestRelayToDisconnectedClient(t *testing.T) {
 	want(t, "dropped clients", f.proxy.Stats().ClientsDropped.Load(), 1)
 }
 
-func TestBodyEndedForItsShareIsNotBlamedOnTheOrigin(t *testing.T) {
-	for bodyErr, errorType := range map[error]string{share.ErrOverMemoryShare: "connection_limit_reached", io.ErrUnexpectedEOF: "http_response_incomplete"} {
-		f := newFixture(t, route.Policy{}, map[string]reply{"main": {body: "a", chunked: true, bodyErr: bodyErr}}, "", nil)
-		f.r.Trace = new(trace.Trace)
-		want(t, "aborted", f.passThrough(f.w), true)
-		want(t, "the error", f.r.Trace.Fetch().BodyError, errorType)
-	}
+func TestIncompleteBodyIsRecorded(t *testing.T) {
+	f := newFixture(t, route.Policy{}, map[string]reply{"main": {body: "a", chunked: true, bodyErr: io.ErrUnexpectedEOF}}, "", nil)
+	f.r.Trace = new(trace.Trace)
+	want(t, "aborted", f.passThrough(f.w), true)
+	want(t, "the error", f.r.Trace.Fetch().BodyError, "http_response_incomplete")
 }

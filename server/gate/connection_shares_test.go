@@ -2,11 +2,10 @@ package gate
 
 import (
 	"net/http"
-	"net/netip"
+	"strings"
 	"testing"
 
 	"edgecdn/internal/machine"
-	"edgecdn/internal/share"
 	"edgecdn/request/message"
 )
 
@@ -17,16 +16,16 @@ type connectionFixture struct {
 }
 
 func newConnectionFixture(t *testing.T, limits Limits) *connectionFixture {
-	f := &connectionFixture{memoryFixture: newMemoryFixture(t, false)}
+	f := &connectionFixture{memoryFixture: newMemoryFixture(t)}
 	limits.Connections = 1700
 	f.SetLimits(limits)
-	f.SetMemoryHeadroom(machine.Headroom{Bytes: 1 << 30})
+	f.SetMemoryHeadroom(machine.Headroom{Bytes: 8 << 30})
 	t.Cleanup(func() {
 		for _, a := range f.admissions {
 			a.Release()
 		}
-		if ledgers := &f.memoryShares.connections; ledgers.count.Used() != 0 || ledgers.bytes.Used() != 0 || len(ledgers.bytesMax) != 0 {
-			t.Errorf("%d connections and %d bytes remain, want none", ledgers.count.Used(), ledgers.bytes.Used())
+		if n := f.Connections.groups.counts.Used(); n != 0 || f.Memory.Promised("a") > len(f.open)*handlerPrice.Bytes {
+			t.Errorf("%d connections or their prices remain, want none", n)
 		}
 	})
 	return f
@@ -56,8 +55,11 @@ func (f *connectionFixture) connectUpTo(count int, admit func(*Admission) bool) 
 	return count
 }
 
+// named admits a connection as the first request for a host would.
 func named(host string) func(*Admission) bool {
-	return func(a *Admission) bool { return a.AdmitServerName(host, false) }
+	return func(a *Admission) bool {
+		return a.admitGroup(group{origin: strings.TrimSuffix(host, ".test")}, tlsConnectionBytes)
+	}
 }
 
 func (f *connectionFixture) request(a *Admission, method, host string) *Exchange {
@@ -68,13 +70,12 @@ func (f *connectionFixture) request(a *Admission, method, host string) *Exchange
 }
 
 func TestOneSiteLeavesConnectionsForOthers(t *testing.T) {
-	for _, way := range []string{"server name", "request", "stream"} {
+	for _, way := range []string{"request", "stream"} {
 		t.Run(way, func(t *testing.T) {
 			f := newConnectionFixture(t, Limits{SeveralOrigins: way != "stream", StreamHasNeighbours: way == "stream"})
 			admit := map[string]func(*Admission) bool{
-				"server name": named("a.test"),
-				"request":     func(a *Admission) bool { return !f.request(a, http.MethodGet, "a.test").DrainsConnection },
-				"stream":      func(a *Admission) bool { return a.AdmitStream("b") },
+				"request": func(a *Admission) bool { return !f.request(a, http.MethodGet, "a.test").DrainsConnection },
+				"stream":  func(a *Admission) bool { return a.AdmitStream("b") },
 			}[way]
 			if got := f.connectUpTo(2000, admit); got != 1600 {
 				t.Errorf("the site got %d connections, want 16/17 of 1,700", got)
@@ -109,13 +110,6 @@ func TestFullShareOfConnectionsRefusesOnlyNewOnes(t *testing.T) {
 		t.Errorf("an established connection got %d, want a handler", x.Status)
 	}
 	a := f.accept()
-	if !a.AdmitServerName("unknown.test", false) {
-		t.Error("a connection was refused for a name without a site")
-	}
-	f.hooks.MayPurge = func(netip.Addr) bool { return true }
-	if !a.AdmitServerName("a.test", false) {
-		t.Error("the handshake of a client that may purge was refused")
-	}
 	if x := f.request(a, "PURGE", "a.test"); x.Status != 0 || !x.DrainsConnection {
 		t.Errorf("a purge got %d, want a handler and the connection's end", x.Status)
 	}
@@ -133,7 +127,7 @@ func TestOneSiteLeavesFilesForOthers(t *testing.T) {
 		return func(a *Admission) bool {
 			open := f.Connections.OpenCount() - 1
 			a.files = machine.Files{Open: open, Free: 850 - open}
-			return a.AdmitServerName(host, false)
+			return named(host)(a)
 		}
 	}
 	if got := f.connectUpTo(2000, withFiles("a.test")); got != 800 || f.stats.ConnectionsRefused[TooManyFiles].Load() != 1 {
@@ -141,45 +135,6 @@ func TestOneSiteLeavesFilesForOthers(t *testing.T) {
 	}
 	if got := f.connectUpTo(40, withFiles("b.test")); got != 40 {
 		t.Errorf("another site got %d connections, want 40", got)
-	}
-}
-
-func TestOneSitesIdleConnectionsLeaveMemoryForOthers(t *testing.T) {
-	f := newConnectionFixture(t, Limits{SeveralOrigins: true})
-	got := f.connectUpTo(2000, func(a *Admission) bool {
-		f.measureHeld((f.Connections.OpenCount() - 1) * quicConnectionBytes)
-		return a.AdmitServerName("a.test", true)
-	})
-	if got != 1280+20 || f.stats.ConnectionsRefused[LowMemory].Load() != 1 {
-		t.Errorf("the site got %d connections, want those that take 80 of 90 MiB, and 1/64 more", got)
-	}
-	// These requests count for 8 MiB, so they would be blamed for all measured memory that nothing else explains.
-	for range 103 {
-		f.memoryShares.requests.Take(holder{Group: group{origin: "b"}}, requestBytes)
-		defer f.Release(share.Holder[string]{Group: "b"}, requestBytes)
-	}
-	f.measureHeld(82 << 20)
-	if f.connectUpTo(10, named("b.test")) != 10 || !f.Admit(share.Holder[string]{Group: "b"}, 0) {
-		t.Error("another site was refused for the idle connections")
-	}
-}
-
-func TestSiteWithManyIdleVisitorsIsServedBesideAFlood(t *testing.T) {
-	f := newConnectionFixture(t, Limits{SeveralOrigins: true})
-	overQUIC := func(a *Admission) bool { return a.AdmitServerName("b.test", true) }
-	f.connectUpTo(960, overQUIC) // 60 MiB
-	flood := share.Holder[string]{Group: "a"}
-	f.Admit(flood, 28<<20)
-	defer f.Release(flood, 28<<20)
-	f.measureHeld(88 << 20)
-	for _, leaving := range f.admissions[:500] {
-		if f.connectUpTo(1, overQUIC) != 1 || !f.Admit(share.Holder[string]{Group: "b"}, 0) {
-			t.Fatal("a visitor was refused, want those who leave replaced")
-		}
-		leaving.Release()
-	}
-	if got := f.connectUpTo(100, overQUIC); got != 960/turnoverDivisor {
-		t.Errorf("the site grew by %d connections, want %d", got, 960/turnoverDivisor)
 	}
 }
 
@@ -201,44 +156,13 @@ func TestConnectionsThatNameNoSite(t *testing.T) {
 	}
 }
 
-func TestConnectionsAreNotRefusedForTheMemoryOfRequests(t *testing.T) {
+func TestOneSitesIdleConnectionsLeaveMemoryForOthers(t *testing.T) {
 	f := newConnectionFixture(t, Limits{SeveralOrigins: true})
-	f.connectUpTo(1000, named("a.test")) // 16 MiB
-	for _, origin := range []string{"a", "b"} {
-		h := share.Holder[string]{Group: origin}
-		f.measureHeld(0)
-		f.Admit(h, 74<<20)
-		f.measureHeld(memoryForRequests)
-		if f.connectUpTo(1, named("a.test")) != 1 {
-			t.Errorf("a connection was refused for the requests of %s, want it admitted for hits", origin)
-		}
-		f.Release(h, 74<<20)
+	f.Memory.Measure(machine.Headroom{Bytes: 851 * tlsConnectionBytes})
+	if got := f.connectUpTo(2000, named("a.test")); got != 800 || f.stats.ConnectionsRefused[LowMemory].Load() != 1 {
+		t.Errorf("the site got %d connections, want 16/17 of the 850 that fit", got)
 	}
-}
-
-func TestStreamAndOnlyOriginShareTheMemory(t *testing.T) {
-	for hasNeighbours, want := range map[bool]int{true: 80, false: 90} {
-		f := newConnectionFixture(t, Limits{StreamHasNeighbours: hasNeighbours})
-		h, got := share.Holder[string]{Group: share.StreamGroup("s")}, 0
-		for f.measureHeld(0); got < 90 && f.Admit(h, 1<<20); f.measureHeld(got << 20) {
-			got++
-		}
-		if f.Release(h, got<<20); got != want {
-			t.Errorf("with neighbours: %t: the stream got %d MiB, want %d", hasNeighbours, got, want)
-		}
-	}
-}
-
-func TestIdleConnectionsDoNotMakeAFloodLookSmall(t *testing.T) {
-	f := newConnectionFixture(t, Limits{SeveralOrigins: true})
-	f.connectUpTo(1280, func(a *Admission) bool { return a.AdmitServerName("a.test", true) }) // 80 MiB
-	f.measureHeld(80 << 20)
-	h, grown := share.Holder[string]{Group: "a"}, 0
-	for ; grown < 20 && f.GrowWindow(h, 2<<20/3); grown++ { // counts as 1 MiB
-		f.measureHeld((81 + grown) << 20)
-	}
-	defer f.memoryShares.requests.Release(fromOutside(h), int(f.RequestBytes()))
-	if grown > 10 || f.memoryShares.floor.ended != 1 {
-		t.Errorf("windows took %d of the last 10 MiB, and %d ended transfers fill the floor; want them ended in time", grown, f.memoryShares.floor.ended)
+	if got := f.connectUpTo(40, named("b.test")); got != 40 {
+		t.Errorf("another site got %d connections, want 40", got)
 	}
 }

@@ -6,7 +6,7 @@ package gate
 
 // decideEarly is decideRouted for a request in early data. It uses up no rate limit and takes no handler.
 func (x *Exchange) decideEarly() Decision {
-	if !x.isOpenToAll() || x.endsPrefetchOffer() || x.listener.LacksMemory() {
+	if !x.isOpenToAll() || x.endsPrefetchOffer() || x.listener.Memory.IsLow() {
 		return AwaitHandshake
 	}
 	if _, refused := x.checkAccess(); refused {

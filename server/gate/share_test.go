@@ -42,9 +42,6 @@ func newShareFixture(t *testing.T, severalOrigins bool) *shareFixture {
 		if holders != 0 || f.stats.HandlersBusy.Load() != 0 {
 			t.Errorf("%d holders and %d busy handlers remain, want none", holders, f.stats.HandlersBusy.Load())
 		}
-		if n := f.stats.ReserveHandlers.Load(); n != 0 {
-			t.Errorf("%d requests remain in the memory reserve, want none", n)
-		}
 	})
 	return f
 }

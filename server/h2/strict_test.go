@@ -195,13 +195,13 @@ var frameCases = []strictCase{
 	{"DATA beyond the connection's window", connFlowControlError, "6.9", []func(w *rawConn){func(w *rawConn) {
 		for i := range uint32(5) {
 			w.post(1+2*i, "/wait")
-			for range streamWindow / frameBytesMax {
+			for range largeStreamWindow / frameBytesMax {
 				uncheckedFrame(http2.FrameData, 0, 1+2*i, make([]byte, frameBytesMax)...)(w)
 			}
 		}
 	}}},
 	{"DATA beyond the stream's window", "stream error FLOW_CONTROL_ERROR", "6.9", []func(w *rawConn){sequence(openStream, func(w *rawConn) {
-		for range streamWindow/frameBytesMax + 1 {
+		for range largeStreamWindow/frameBytesMax + 1 {
 			rawFrame(http2.FrameData, 0, 1, make([]byte, frameBytesMax)...)(w)
 		}
 	})}},

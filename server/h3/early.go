@@ -21,7 +21,7 @@ func (c *conn) mayReadRequest(s *quic.Stream) bool {
 		return true
 	}
 	earlier := s.StreamID() / 4
-	if earlier < earlyRequestsMax && !c.engine.listener.LacksMemory() {
+	if earlier < earlyRequestsMax && !c.engine.listener.Memory.IsLow() {
 		return true
 	}
 	c.engine.stats.EarlyLimited.Add(1)

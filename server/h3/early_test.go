@@ -297,9 +297,6 @@ func TestNoEarlyRequestIsReadWhileMemoryIsLow(t *testing.T) {
 	runInSynctest(t, func(t *testing.T, n *network) {
 		v := beginEarlyVisit(t, n, nil, "/10")
 		g := v.server.gate
-		for range 40 { // more than the requests that are always admitted
-			defer v.server.listener.Begin(message.HTTP3).End()
-		}
 		g.SetMemoryHeadroom(machine.Headroom{Bytes: -1 << 20})
 		hit := v.get("/10")
 		v.wantCounts(0, 0, 0)

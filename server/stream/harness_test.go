@@ -15,7 +15,6 @@ import (
 	"go.uber.org/goleak"
 	"golang.org/x/sys/unix"
 
-	"edgecdn/internal/share/sharetest"
 	"edgecdn/origin/pool"
 )
 
@@ -53,21 +52,19 @@ func waitForCount(t *testing.T, counter *atomic.Uint64, want uint64) {
 type fixture struct {
 	*Proxy
 	State
-	t      *testing.T
-	counts sharetest.Memory
+	t *testing.T
 }
 
 func start(t *testing.T, cfg Config) *fixture {
 	t.Helper()
 	f := &fixture{Proxy: New(nil, nil, slog.New(slog.DiscardHandler)), t: t}
 	f.udpWorkers = 3
-	f.CountIn(&f.counts)
 	f.reload(cfg)
 	f.State = f.States()[0]
 	s := f.streams["s"]
 	t.Cleanup(func() {
 		f.Close()
-		left := [...]int{s.openSessions, len(s.sessionsByAddress), len(s.sessionsByNetwork), len(s.tcpSessions), len(s.quicRoutes.routes), s.pool.State().Active, f.pipes.inUse, len(f.counts.Held())}
+		left := [...]int{s.openSessions, len(s.sessionsByAddress), len(s.sessionsByNetwork), len(s.tcpSessions), len(s.quicRoutes.routes), s.pool.State().Active, f.pipes.inUse, f.memory.Promised(s.group)}
 		if left != [len(left)]int{} {
 			t.Errorf("left after Close: %v", left)
 		}

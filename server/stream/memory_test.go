@@ -1,55 +1,31 @@
 package stream
 
 import (
-	"maps"
-	"net/netip"
 	"testing"
 
-	"edgecdn/internal/share"
+	"edgecdn/internal/machine"
 )
 
 func TestLowMemory(t *testing.T) {
 	f := start(t, Config{Listen: anyPort, Endpoints: endpoints(startGreetingServer(t, "a"))})
-	f.SetLowMemory(true)
+	f.memory.Measure(machine.Headroom{Bytes: -1})
 	for range lowMemorySessions {
 		f.dialTCP().expect("a")
 	}
 	f.expectRefusedTCP("127.0.0.1", refusedResources)
-	f.SetLowMemory(false)
+	f.memory.Measure(machine.Headroom{Bytes: 1 << 20})
 	f.dialTCP().expect("a")
 }
 
-func TestSessionCountsTowardItsClientAndStream(t *testing.T) {
+func TestSessionIsPaidForByItsStream(t *testing.T) {
 	f := start(t, Config{Listen: anyPort, Endpoints: endpoints(startGreetingServer(t, "a"))})
 	open := f.dialTCP().expect("a")
-	holder := share.Holder[string]{Client: share.ClientHash(netip.MustParseAddr("127.0.0.1")), Group: "stream s"}
-	if got, want := f.counts.Held(), map[share.Holder[string]]int{holder: tcpSessionBytes}; !maps.Equal(got, want) {
-		t.Errorf("got the counts %v, want %v", got, want)
-	}
-	sockets := f.counts.Sockets()
-	if len(sockets) != 2 || *sockets[0].Holder.Load() != holder || *sockets[1].Holder.Load() != holder {
-		t.Fatalf("got %d sockets, want both connections counted toward %v", len(sockets), holder)
-	}
-
-	f.counts.IsFull.Store(true)
-	f.expectRefusedTCP("127.0.0.1", refusedResources)
 	open.expectEcho()
-	eventually(t, "both directions are reported", func() bool { return sockets[0].Moved.Load() == int64(len("a\nping\nping\n")) })
-	open.Close()
-	eventually(t, "the counts end", func() bool { return sockets[0].IsClosed.Load() && sockets[1].IsClosed.Load() })
-}
-
-func TestSessionThatOutgrowsAShareIsReset(t *testing.T) {
-	f := start(t, Config{Listen: anyPort, Endpoints: endpoints(startGreetingServer(t, "a"))})
-	other := f.dialTCP().expect("a")
-	for side := range 2 {
-		c := f.dialTCP().expect("a")
-		sockets := f.counts.Sockets()
-		sockets[len(sockets)-1-side].Abort()
-		c.expectReset()
-		waitForCount(t, &f.Stats.Ended[endMemory], uint64(side+1))
+	if got := f.memory.Promised("stream s"); got != tcpSessionBytes {
+		t.Errorf("%d bytes are promised, want %d", got, tcpSessionBytes)
 	}
-	other.expectEcho()
+	open.Close()
+	eventually(t, "the promise ends", func() bool { return f.memory.Promised("stream s") == 0 })
 }
 
 func TestStreamLeavesFilesForOthers(t *testing.T) {

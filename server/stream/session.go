@@ -44,8 +44,6 @@ func (n *session) admit() bool {
 		return s.refuse(refusedDraining)
 	case s.openSessions >= cfg.Limits.Sessions:
 		return s.refuse(refusedSessions)
-	case s.openSessions >= lowMemorySessions && s.proxy.lowMemory.Load():
-		return s.refuse(refusedResources)
 	}
 	s.openSessions++
 	return true
