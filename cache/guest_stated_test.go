@@ -78,7 +78,7 @@ func TestRushWithCookiesSharesOneGuestFetch(t *testing.T) {
 				want = "page for ann"
 			}
 			rush.Go(func() {
-				w := b.do(context.Background(), b.request("GET", "/file", message.Field{"cookie", fmt.Sprint("id=", i)}))
+				w := b.do(context.Background(), b.request("GET", "/file", message.Field{"cookie", fmt.Sprint("_ga=", i)}))
 				if w.body.String() != want {
 					t.Errorf("visitor %d got %q, want %q", i, &w.body, want)
 				}

@@ -124,7 +124,7 @@ func uniqueBody(name string, size int64) []byte {
 func (o *randomOrigin) respond(r *http.Request) (*http.Response, error) {
 	path, _ := message.SplitTarget(r.RequestURI)
 	target, _ := strconv.Atoi(strings.TrimPrefix(path, "/"))
-	request, _ := strconv.Atoi(r.Header.Get("X-Request"))
+	request, _ := strconv.Atoi(r.Header.Get("Test-Request"))
 	o.mu.Lock()
 	o.attemptsByRequest[request]++
 	rng := rand.New(rand.NewPCG(o.seed, uint64(request)<<8|uint64(o.attemptsByRequest[request])))

@@ -111,7 +111,7 @@ func runProperty(t *testing.T, b *fixture, o *randomOrigin, rng *rand.Rand) {
 func newRandomRequest(b *fixture, rng *rand.Rand, id, target int) *clientRequest {
 	method := []string{"GET", "GET", "GET", "GET", "GET", "GET", "HEAD", "POST"}[rng.IntN(8)]
 	a := &clientRequest{id: id, target: target}
-	fields := []message.Field{{"x-request", fmt.Sprint(id)}}
+	fields := []message.Field{{"test-request", fmt.Sprint(id)}}
 	if a.lang = []string{"", "de", "en"}[rng.IntN(3)]; a.lang != "" {
 		fields = append(fields, message.Field{"accept-language", a.lang})
 	}

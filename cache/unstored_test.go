@@ -144,7 +144,7 @@ func TestLate304DoesNotUpdateNewerResponse(t *testing.T) {
 		synctest.Wait()
 		// The second client waits for the first, then revalidates alone. The third overtakes it.
 		b.origin.handlers[""] = func(r *http.Request) (*http.Response, error) {
-			if r.Header.Get("X-Third") != "" {
+			if r.Header.Get("Test-Third") != "" {
 				return scriptedResponse([]byte("200\nCache-Control: max-age=60\nEtag: \"new\"\n\nnew"))(r)
 			}
 			time.Sleep(2 * time.Second)
@@ -155,7 +155,7 @@ func TestLate304DoesNotUpdateNewerResponse(t *testing.T) {
 			clients.Go(func() { b.do(t.Context(), b.request("GET", "/")) })
 		}
 		time.Sleep(3 * time.Second)
-		b.do(t.Context(), b.request("GET", "/", message.Field{"x-third", "1"}))
+		b.do(t.Context(), b.request("GET", "/", message.Field{"test-third", "1"}))
 		clients.Wait()
 		if w := b.do(t.Context(), b.request("GET", "/")); w.sentHeader.Get("Etag") != `"new"` || w.body.String() != "new" {
 			t.Errorf("body %q has ETag %s", w.body.String(), w.sentHeader.Get("Etag"))

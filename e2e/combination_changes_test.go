@@ -153,10 +153,10 @@ func probeCacheKeysChangedByReload(_ dice, s *comboSite) {
 	s.onReload(0, func() {
 		reloaded, s.host["cache"] = true, map[string]any{}
 		s.configurePath(false, "/bypass", `cache: {bypass: true}`)
-		s.configurePath(false, "/header", `cache: {key: {headers: [X-Visitor]}}`)
+		s.configurePath(false, "/header", `cache: {key: {headers: [Visitor]}}`)
 	})
 	for _, path := range []string{"/bypass", "/header"} {
-		s.serve(comboResource{path: path, reads: readsHeader("X-Visitor"), beforeProbes: func(scenario *comboScenario) {
+		s.serve(comboResource{path: path, reads: readsHeader("Visitor"), beforeProbes: func(scenario *comboScenario) {
 			if reloaded {
 				scenario.send(memberB)
 			}

@@ -59,7 +59,7 @@ func newDiskSite(r *comboRound) *comboSite {
 			folder, needs = "signed", signatureRight
 		}
 		s.probe(comboResource{path: fmt.Sprintf("/%s/%d", folder, i), size: size, requiredRights: needs,
-			header: []string{"Vary", "X-Visitor"}, reads: readsHeader("X-Visitor")})
+			header: []string{"Vary", "Visitor"}, reads: readsHeader("Visitor")})
 	}
 	return s
 }

@@ -92,7 +92,7 @@ var comboFeatures = []struct {
 		if s.hasFeature("fallback") {
 			s.host.add(`fallback: {statuses: [500]}`)
 			s.origin.add(`breaker: {"off": true}`)
-			s.serve(comboResource{path: "/fragile", failStatus: 500, shouldFail: func(r *comboRequest) bool { return r.header.Get("X-Visitor") < "visitor-f" }})
+			s.serve(comboResource{path: "/fragile", failStatus: 500, shouldFail: func(r *comboRequest) bool { return r.header.Get("Visitor") < "visitor-f" }})
 		}
 	}},
 	{"files first", onApplication, 20, func(d dice, s *comboSite) {
@@ -174,32 +174,32 @@ var comboFeatures = []struct {
 		s.serve(comboResource{path: "/cookies", reads: readsHeader("Cookie")})
 	}},
 	{"key.headers", onApplication, 30, func(d dice, s *comboSite) {
-		s.configurePath(d.withPercentChance(50), "/tenant", `cache: {key: {headers: [X-Visitor]}}`)
-		s.serve(comboResource{path: "/tenant", reads: readsHeader("X-Visitor"), requireExactVariant: true})
+		s.configurePath(d.withPercentChance(50), "/tenant", `cache: {key: {headers: [Visitor]}}`)
+		s.serve(comboResource{path: "/tenant", reads: readsHeader("Visitor"), requireExactVariant: true})
 	}},
 	{"key.query", onAny, 30, func(d dice, s *comboSite) {
 		s.host.add(`cache: {key: {query: {deny: ["utm_*"], sort: %t}}}`, d.withPercentChance(50))
 	}},
 	{"request headers", onApplication, 40, func(d dice, s *comboSite) {
 		s.host.add(`request: {set: {X-Role: guest, X-Address: "{client}"}, remove: [X-Debug]}`)
-		s.configurePath(d.withPercentChance(50), "/copied", `request: {set: {X-Copy: "{header.X-Visitor}"}}`)
+		s.configurePath(d.withPercentChance(50), "/copied", `request: {set: {X-Copy: "{header.Visitor}"}}`)
 		s.serve(pageUsingTrustedHeaders("/role", "X-Role", "X-Debug"), pageWithVary("X-Address"), comboResource{path: "/copied", reads: readsHeader("X-Copy")})
 	}},
 	{"rule for one visitor", onApplication, 40, func(d dice, s *comboSite) {
-		when := oneOf(d, `headers: ["X-Visitor=visitor-a"]`, `cookies: ["session=visitor-a"]`, `clients: [`+officeNetwork+`100]`)
+		when := oneOf(d, `headers: ["Visitor=visitor-a"]`, `cookies: ["session=visitor-a"]`, `clients: [`+officeNetwork+`100]`)
 		s.host.add(`rules: [{when: {%s}, request: {set: {X-Experiment: visitor-a}}}]`, when)
 		s.serve(comboResource{path: "/experiment", reads: readsHeader("X-Experiment")})
 	}},
 	{"key.host", onAny, 20, func(d dice, s *comboSite) { s.host.add(`cache: {key: {host: false}}`) }},
 	{"response headers", onAny, 40, func(d dice, s *comboSite) {
-		s.host.add(`response: {set: {X-Greeting: "{header.X-Visitor} at {client}"}}`)
+		s.host.add(`response: {set: {X-Greeting: "{header.Visitor} at {client}"}}`)
 	}},
 	{"CORS headers", onAny, 40, func(d dice, s *comboSite) { // edge's own refusals get these too
-		s.host.add(`response: {set: {Access-Control-Allow-Origin: "https://{header.X-Visitor}.test"}}`)
+		s.host.add(`response: {set: {Access-Control-Allow-Origin: "https://{header.Visitor}.test"}}`)
 	}},
 	{"bypass", onApplication, 40, func(d dice, s *comboSite) {
 		s.configurePath(d.withPercentChance(50), "/api/*", `cache: {bypass: true}`)
-		s.serve(comboResource{path: "/api/me", reads: readsHeader("X-Visitor"), requireExactVariant: true, unstorable: true})
+		s.serve(comboResource{path: "/api/me", reads: readsHeader("Visitor"), requireExactVariant: true, unstorable: true})
 	}},
 	{"freshness", onAny, 40, func(d dice, s *comboSite) {
 		s.host.add(`cache: {freshness: [{%s}]}`, oneOf(d, `lifetime: 1h, status: ["200", "404"]`, `lifetime: 1h, force: true`, `cache_control: "public, max-age=600"`))
@@ -308,7 +308,7 @@ func (s *comboSite) addAliasPrefix(byRule bool, prefix, rewrite string) {
 // addPersonalPages adds a page for each way in which a response can be marked as not shareable.
 func addPersonalPages(d dice, s *comboSite) {
 	personal := func(path string, header ...string) comboResource {
-		return comboResource{path: path, header: header, size: oneOf(d, 0, 2000, 40_000), reads: readsHeader("X-Visitor"), requireExactVariant: true, unstorable: true}
+		return comboResource{path: path, header: header, size: oneOf(d, 0, 2000, 40_000), reads: readsHeader("Visitor"), requireExactVariant: true, unstorable: true}
 	}
 	members := personal("/members", "Cache-Control", "private")
 	members.shouldFail, members.failStatus = func(r *comboRequest) bool { return readsSession(r) == "" }, http.StatusNotFound
@@ -318,7 +318,7 @@ func addPersonalPages(d dice, s *comboSite) {
 		personal("/account", "Cache-Control", oneOf(d, "private", "no-store", "private, max-age=60")),
 		personal("/sign-in", "Set-Cookie", "session=$variant"),
 		personal("/unique", "Vary", "*"),
-		pageWithVary(oneOf(d, "Cookie", "X-Visitor")),
+		pageWithVary(oneOf(d, "Cookie", "Visitor")),
 		pageWithVary(oneOf(d, "X-Forwarded-For", "X-Forwarded-For", "Forwarded", "X-Real-Ip")),
 		pageUsingTrustedHeaders("/links", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Original-Url"),
 		comboResource{path: "/chunked", size: 40_000, respond: sendWithTrailer},
@@ -329,7 +329,7 @@ func addPersonalPages(d dice, s *comboSite) {
 				v.header.Set("Authorization", "Bearer "+v.visitor.marker)
 			}
 		}},
-		comboResource{path: "/form", reads: readsHeader("X-Visitor"), requireExactVariant: true, unstorable: true, prepareRequest: func(d dice, v *comboVisit) {
+		comboResource{path: "/form", reads: readsHeader("Visitor"), requireExactVariant: true, unstorable: true, prepareRequest: func(d dice, v *comboVisit) {
 			v.method, v.body = oneOf(d, "POST", "PUT"), strings.Repeat(v.id+" ", oneOf(d, 1, 100, 4000))
 		}})
 }
@@ -388,7 +388,7 @@ func addGraphQL(d dice, s *comboSite) {
 // addUploads adds requests whose bodies are large or have no length. Most of them are sent over
 // HTTP/1.1 if the origin supports both HTTP versions.
 func addUploads(d dice, s *comboSite) {
-	upload := comboResource{path: "/upload", reads: readsHeader("X-Visitor"), requireExactVariant: true, unstorable: true, prepareRequest: func(d dice, v *comboVisit) {
+	upload := comboResource{path: "/upload", reads: readsHeader("Visitor"), requireExactVariant: true, unstorable: true, prepareRequest: func(d dice, v *comboVisit) {
 		v.method, v.body = oneOf(d, "POST", "PUT"), strings.Repeat(v.id+" ", oneOf(d, 1, 100, 4000, 15_000))
 		v.bodyWithoutLength = d.withPercentChance(70)
 		v.header.Set("Content-Type", oneOf(d, "multipart/form-data; boundary=x", "application/zip", "application/octet-stream"))
@@ -408,8 +408,8 @@ func addSharedEvents(d dice, s *comboSite) {
 	for _, stream := range []comboResource{
 		{path: "/scores"},
 		{path: "/session", reads: readsSession, header: []string{"Vary", "Cookie"}},
-		{path: "/inbox", reads: readsHeader("X-Visitor"), unstorable: true, header: oneOf(d, []string{"Cache-Control", "private"}, []string{"Set-Cookie", "a=$variant"})},
-		pageWithVary(oneOf(d, "X-Visitor", "X-Forwarded-For")),
+		{path: "/inbox", reads: readsHeader("Visitor"), unstorable: true, header: oneOf(d, []string{"Cache-Control", "private"}, []string{"Set-Cookie", "a=$variant"})},
+		pageWithVary(oneOf(d, "Visitor", "X-Forwarded-For")),
 	} {
 		stream.path, stream.respond = "/events"+stream.path, sendEventStream
 		stream.prepareRequest = func(d dice, v *comboVisit) {

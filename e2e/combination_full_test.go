@@ -45,11 +45,11 @@ func newFullDiskSite(r *comboRound) *comboSite {
 	s := newApplicationSite(r, "full")
 	s.configurePath(false, "/users/*", s.accessCheckSettings("users"))
 	s.host.add(`cache: {prefetch: press}`)
-	visitor := readsHeader("X-Visitor")
+	visitor := readsHeader("Visitor")
 	for _, resource := range []comboResource{
 		{path: "/file", respond: sendWithoutRanges},
 		{path: "/chunked", respond: sendWithTrailer},
-		{path: "/users/file", requiredRights: passwordRight, header: []string{"Vary", "X-Visitor"}, reads: visitor},
+		{path: "/users/file", requiredRights: passwordRight, header: []string{"Vary", "Visitor"}, reads: visitor},
 		{path: "/inbox", header: []string{"Cache-Control", "private"}, reads: visitor, unstorable: true},
 	} {
 		resource.size = fullDiskBodyBytes

@@ -44,7 +44,7 @@ func addPrefetching(d dice, s *comboSite) {
 	s.serve(
 		comboResource{path: "/journal", header: htmlHeader, prepareRequest: prefetchSome},
 		comboResource{path: "/journal/mine", header: append([]string{"Cache-Control", "private"}, htmlHeader...),
-			reads: readsHeader("X-Visitor"), unstorable: true, prepareRequest: prefetchSome})
+			reads: readsHeader("Visitor"), unstorable: true, prepareRequest: prefetchSome})
 }
 
 var journeyFixedConfigSites = []fixedConfigSite{{"journeys", onApplication, probeJourneys}}
@@ -57,7 +57,7 @@ func probeJourneys(d dice, s *comboSite) {
 		beforeProbes: sendInOrder(guestC.withProtocol("h3"), sessionA.early(), guestC.early())},
 		guestC, sessionA.prefetching(), sessionA, guestC.prefetching(), sessionB.prefetching())
 	s.probe(comboResource{path: "/inbox", header: append([]string{"Cache-Control", "private"}, htmlHeader...),
-		reads: readsHeader("X-Visitor"), unstorable: true, beforeProbes: sendInOrder(memberA.early(), memberB.early())},
+		reads: readsHeader("Visitor"), unstorable: true, beforeProbes: sendInOrder(memberA.early(), memberB.early())},
 		memberA, memberB.prefetching(), memberA.prefetching())
 	s.protectWithEveryCheck(func(folder string, needs rights) {
 		probes := []comboProbe{memberA, memberA.prefetching()}

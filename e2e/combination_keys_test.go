@@ -313,7 +313,7 @@ func probeRuleKeys(d dice, s *comboSite) {
 		s.probe(comboResource{path: path, reads: readsParameter("rule"), expectedVariant: wasChosen}, beta, memberB)
 	}
 	rule("/ttl", `cache: {freshness: [{lifetime: 1h, force: true}]}`)
-	s.probe(comboResource{path: "/ttl", reads: readsHeader("X-Visitor"), header: []string{"Cache-Control", "no-cache"}}, beta, memberB)
+	s.probe(comboResource{path: "/ttl", reads: readsHeader("Visitor"), header: []string{"Cache-Control", "no-cache"}}, beta, memberB)
 	rule("/bypass", `cache: {bypass: true}`)
 	s.probe(comboResource{path: "/bypass", reads: readsHeader("X-Chosen")}, beta, memberB)
 
@@ -337,9 +337,9 @@ func probeRuleKeys(d dice, s *comboSite) {
 func probeCompressedCopiesAndSlices(d dice, s *comboSite) {
 	const start, end = "bytes=0-299", "bytes=1048000-1048999"
 	s.host.add(`cache: {max_bytes: 1MiB}`) // so that the videos are sliced
-	s.configurePath(d.withPercentChance(50), "/keyed/*", `cache: {key: {headers: [X-Visitor]}}`)
-	for _, c := range [][]string{{"/keyed"}, {"/varying", "Vary", "X-Visitor"}, {"/replaced", "Cache-Control", "no-cache"}, {"/private", "Cache-Control", "private, max-age=3600"}} {
-		page := comboResource{path: c[0] + "/page", header: c[1:], size: 3000, reads: readsHeader("X-Visitor"), requireExactVariant: true}
+	s.configurePath(d.withPercentChance(50), "/keyed/*", `cache: {key: {headers: [Visitor]}}`)
+	for _, c := range [][]string{{"/keyed"}, {"/varying", "Vary", "Visitor"}, {"/replaced", "Cache-Control", "no-cache"}, {"/private", "Cache-Control", "private, max-age=3600"}} {
+		page := comboResource{path: c[0] + "/page", header: c[1:], size: 3000, reads: readsHeader("Visitor"), requireExactVariant: true}
 		page.beforeProbes = func(s *comboScenario) {
 			for _, p := range []comboProbe{memberA, memberB} {
 				for _, coding := range []string{"gzip", "gzip", "br", "gzip", "identity"} {
@@ -352,7 +352,7 @@ func probeCompressedCopiesAndSlices(d dice, s *comboSite) {
 		s.serve(page, video)
 	}
 	s.configurePath(d.withPercentChance(50), "/reloaded", `cache: {request_directives: true}`)
-	s.serve(comboResource{path: "/reloaded", header: []string{"Content-Type", "video/mp4"}, size: 1_100_000, reads: readsHeader("X-Visitor"), requireExactVariant: true,
+	s.serve(comboResource{path: "/reloaded", header: []string{"Content-Type", "video/mp4"}, size: 1_100_000, reads: readsHeader("Visitor"), requireExactVariant: true,
 		beforeProbes: sendInOrder(memberA.with("Range", end), memberB.with("Range", start).with("Cache-Control", "no-cache"), memberB.with("Range", end))})
 	// The ETag is the same for all visitors, but the end of a member's download is personal.
 	stamped := comboResource{path: "/stamped", header: []string{"Content-Type", "video/mp4", "ETag", `"1"`}, size: 1_100_000, mayAbort: true, reads: readsSession,
@@ -388,7 +388,7 @@ func probeGraphQL(d dice, s *comboSite) {
 	mutation := `{"query": "mutation {like}"}`
 	s.probe(personalPage("/mutation", header...), post(memberA, mutation), post(memberB, mutation))
 	s.probe(comboResource{path: "/errors", header: header, respond: func(w http.ResponseWriter, r *http.Request, _ *comboDocument) {
-		fmt.Fprintf(w, `{"errors": [{"message": "not for %s"}], "data": {}}`, r.Header.Get("X-Visitor"))
+		fmt.Fprintf(w, `{"errors": [{"message": "not for %s"}], "data": {}}`, r.Header.Get("Visitor"))
 	}, status: http.StatusOK}, post(memberA, `{"query": "{a}"}`), post(memberB, `{"query": "{a}"}`))
 }
 
@@ -404,8 +404,8 @@ func probeEvents(d dice, s *comboSite) {
 	for _, name := range []string{"Cookie", "Authorization", "X-Tenant"} {
 		stream(comboResource{path: "/" + strings.ToLower(name), reads: readsHeader(name)}, memberA.with(name, "a=$"), guestC)
 	}
-	for i, header := range [][]string{{"Cache-Control", "private"}, {"Set-Cookie", "a=b"}, {"X-Logged-In", "1"}, {"Vary", "X-Visitor"}, {"Vary", "Forwarded"}} {
-		stream(comboResource{path: fmt.Sprint("/marked/", i), header: header, reads: readsHeader("X-Visitor")}, memberA, memberB)
+	for i, header := range [][]string{{"Cache-Control", "private"}, {"Set-Cookie", "a=b"}, {"X-Logged-In", "1"}, {"Vary", "Visitor"}, {"Vary", "Forwarded"}} {
+		stream(comboResource{path: fmt.Sprint("/marked/", i), header: header, reads: readsHeader("Visitor")}, memberA, memberB)
 	}
-	s.probe(comboResource{path: "/unasked", reads: readsHeader("X-Visitor"), respond: sendEventStream}, memberA, memberB)
+	s.probe(comboResource{path: "/unasked", reads: readsHeader("Visitor"), respond: sendEventStream}, memberA, memberB)
 }

@@ -198,7 +198,7 @@ func (o *comboOracle) checkOriginRequest(s *comboSite, got *comboRequest) {
 	o.checkSignatures("an origin request", text, v.query) // a path that needs no signature keeps its query
 	problem := o.findOtherVisitorsData(v, text)
 	for name, values := range got.header {
-		if strings.HasPrefix(name, "X-Padding-") && !slices.Equal(values, v.header[name]) {
+		if strings.HasPrefix(name, "Padding-") && !slices.Equal(values, v.header[name]) {
 			problem = "a changed header"
 		}
 	}
@@ -431,7 +431,7 @@ func (o *comboOracle) finish() []comboFinding {
 func (v *comboVisit) describe() string {
 	header := v.header.Clone()
 	for i := range paddingHeaderCount {
-		header.Del(fmt.Sprint("X-Padding-", i))
+		header.Del(fmt.Sprint("Padding-", i))
 	}
 	return fmt.Sprintf("request: %s %s%s from %s over %s, %v %.100q", v.method, v.host, v.token+v.target(), v.visitor.address, v.client.name, header, v.body)
 }

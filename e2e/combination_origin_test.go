@@ -124,7 +124,7 @@ func (s *comboSite) serveResource(w http.ResponseWriter, r *http.Request, got *c
 	s.round.oracle.checkResourceRequest(got, resource)
 	if s.hasFeature("early hints") {
 		w.Header().Set("Link", "</assets/app.js>; rel=preload")
-		w.Header().Set("Set-Cookie", "hint="+got.header.Get("X-Visitor"))
+		w.Header().Set("Set-Cookie", "hint="+got.header.Get("Visitor"))
 		w.WriteHeader(http.StatusEarlyHints)
 		clear(w.Header())
 	}
@@ -133,7 +133,7 @@ func (s *comboSite) serveResource(w http.ResponseWriter, r *http.Request, got *c
 			w.Header().Set("Cache-Control", "private")
 		}
 		setHeaders(w.Header(), resource.failHeader, "")
-		http.Error(w, "not for "+got.header.Get("X-Visitor"), resource.failStatus)
+		http.Error(w, "not for "+got.header.Get("Visitor"), resource.failStatus)
 		return
 	}
 	s.send(w, r, got, resource)
@@ -180,7 +180,7 @@ func serveLogin(w http.ResponseWriter, _ *http.Request, got *comboRequest) {
 	if got.path == startPage.path { // a public page, whose 200 is no permission
 		return
 	}
-	visitor := got.header.Get("X-Visitor")
+	visitor := got.header.Get("Visitor")
 	w.Header().Set("Cache-Control", "max-age=60") // edge must still not cache the decision
 	if cookie := renewalCookieFor(got); cookie != "" {
 		w.Header().Set("Set-Cookie", cookie)
@@ -239,7 +239,7 @@ func sendWithMemberHeaders(header ...string) func(http.ResponseWriter, *http.Req
 func sendWith304(header ...string) func(http.ResponseWriter, *http.Request, *comboDocument) {
 	return func(w http.ResponseWriter, r *http.Request, doc *comboDocument) {
 		if r.Header.Get("If-None-Match") != "" || r.Method == http.MethodHead {
-			setHeaders(w.Header(), header, r.Header.Get("X-Visitor"))
+			setHeaders(w.Header(), header, r.Header.Get("Visitor"))
 		}
 		r.Header.Del("If-Match")
 		sendDocument(w, r, doc)

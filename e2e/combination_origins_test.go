@@ -69,7 +69,7 @@ func addFullQueue(d dice, s *comboSite) {
 	s.mountOrigin("busy", origin, rules)
 	s.serve(comboResource{path: "/busy/news", mayOverload: true, respond: sendSlowly},
 		comboResource{path: "/busy/account", mayOverload: true, respond: sendSlowly, header: []string{"Cache-Control", "private"},
-			reads: readsHeader("X-Visitor"), requireExactVariant: true, unstorable: true})
+			reads: readsHeader("Visitor"), requireExactVariant: true, unstorable: true})
 }
 
 // addSocketOrigin adds an origin on a Unix socket. Its other socket is missing, and no request may fail because of that.
@@ -84,5 +84,5 @@ func addSocketOrigin(d dice, s *comboSite) {
 	s.mountOrigin("local", origin, "")
 	s.serve(comboResource{path: "/local/news"},
 		comboResource{path: "/local/account", header: []string{"Cache-Control", "private"},
-			reads: readsHeader("X-Visitor"), requireExactVariant: true, unstorable: true})
+			reads: readsHeader("Visitor"), requireExactVariant: true, unstorable: true})
 }

@@ -25,7 +25,7 @@ func addServerNames(d dice, s *comboSite) {
 	s.mountOrigin("tenants", origin.add(`server_name: "{host}"`), "")
 	chooseName := func(d dice, v *comboVisit) { v.host = oneOf(d, "", "a.tenants.", "b.tenants.") + s.hostname() }
 	s.serve(comboResource{path: "/tenants/logo.svg"},
-		comboResource{path: "/tenants/order", reads: readsHeader("X-Visitor"), requireExactVariant: true, unstorable: true, prepareRequest: func(d dice, v *comboVisit) {
+		comboResource{path: "/tenants/order", reads: readsHeader("Visitor"), requireExactVariant: true, unstorable: true, prepareRequest: func(d dice, v *comboVisit) {
 			chooseName(d, v)
 			v.method, v.body = "POST", strings.Repeat(v.id+" ", oneOf(d, 1, 15_000))
 		}})

@@ -41,7 +41,7 @@ func (v *comboVisit) checkAffinityCookie(got *comboResponse, head string) string
 
 func addHeaderAffinity(_ dice, s *comboSite) {
 	if s.affinityCookie == "" {
-		s.origin.add(`affinity: {header: X-Visitor}`)
+		s.origin.add(`affinity: {header: Visitor}`)
 	}
 }
 
@@ -74,7 +74,7 @@ func (v *comboVisit) checkRenewalCookie(got *comboResponse, head string) string 
 func addNoStoreHeaders(d dice, s *comboSite) {
 	s.host.add(`cache: {no_store_headers: [X-Logged-In]}`)
 	s.serve(comboResource{path: "/dashboard", header: []string{"X-Logged-In", "1"}, size: oneOf(d, 0, 40_000),
-		reads: readsHeader("X-Visitor"), requireExactVariant: true, unstorable: true},
+		reads: readsHeader("Visitor"), requireExactVariant: true, unstorable: true},
 		comboResource{path: "/forum", reads: readsSession, respond: func(w http.ResponseWriter, r *http.Request, doc *comboDocument) {
 			if doc.variant != "" {
 				w.Header().Set("X-Logged-In", "")
@@ -82,7 +82,7 @@ func addNoStoreHeaders(d dice, s *comboSite) {
 			sendDocument(w, r, doc)
 		}})
 	if s.hasFeature("shared events") {
-		s.serve(comboResource{path: "/events/alerts", header: []string{"X-Logged-In", "1"}, reads: readsHeader("X-Visitor"), unstorable: true,
+		s.serve(comboResource{path: "/events/alerts", header: []string{"X-Logged-In", "1"}, reads: readsHeader("Visitor"), unstorable: true,
 			respond: sendEventStream, prepareRequest: func(_ dice, v *comboVisit) { v.header.Set("Accept", "text/event-stream") }})
 	}
 }
@@ -95,7 +95,7 @@ func addTunnel(d dice, s *comboSite) {
 	}
 	s.configurePath(d.withPercentChance(50), "/tunnel", `upgrade: [document]`)
 	s.serve(comboResource{
-		path: "/tunnel", header: []string{"Cache-Control", "private"}, reads: readsHeader("X-Visitor"), requireExactVariant: true, unstorable: true,
+		path: "/tunnel", header: []string{"Cache-Control", "private"}, reads: readsHeader("Visitor"), requireExactVariant: true, unstorable: true,
 		respond:        sendThroughTunnel,
 		prepareRequest: func(d dice, v *comboVisit) { v.offerTunnel(d) },
 	})
@@ -134,5 +134,5 @@ func sendThroughTunnel(w http.ResponseWriter, r *http.Request, doc *comboDocumen
 func addMessageStreams(_ dice, s *comboSite) {
 	s.serve(comboResource{path: "/export", header: []string{"Content-Type", "application/x-ndjson"}, size: 10_000, respond: sendWithTrailer},
 		comboResource{path: "/feed", header: []string{"Content-Type", "application/x-ndjson", "Cache-Control", "private"}, size: 10_000,
-			respond: sendWithTrailer, reads: readsHeader("X-Visitor"), requireExactVariant: true, unstorable: true})
+			respond: sendWithTrailer, reads: readsHeader("Visitor"), requireExactVariant: true, unstorable: true})
 }

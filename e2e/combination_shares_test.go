@@ -35,11 +35,11 @@ func newNeighbourSite(r *comboRound) *neighbourSite {
 	s := newApplicationSite(r, "neighbour")
 	s.hostRights = signatureRight
 	s.host.add("%s", s.accessCheckSettings("signed"))
-	personal := []string{"Vary", "X-Visitor"}
-	s.probe(comboResource{path: "/page", size: 3000, header: personal, reads: readsHeader("X-Visitor")})
-	s.probe(comboResource{path: "/photo", size: 50_000, header: personal, reads: readsHeader("X-Visitor")})
-	s.probe(comboResource{path: "/file", size: diskBodyBytes, header: personal, reads: readsHeader("X-Visitor")})
-	s.probe(comboResource{path: "/form", unstorable: true, reads: readsHeader("X-Visitor")})
+	personal := []string{"Vary", "Visitor"}
+	s.probe(comboResource{path: "/page", size: 3000, header: personal, reads: readsHeader("Visitor")})
+	s.probe(comboResource{path: "/photo", size: 50_000, header: personal, reads: readsHeader("Visitor")})
+	s.probe(comboResource{path: "/file", size: diskBodyBytes, header: personal, reads: readsHeader("Visitor")})
+	s.probe(comboResource{path: "/form", unstorable: true, reads: readsHeader("Visitor")})
 	s.configurePath(false, "/open", `access: {public: true}`)
 	s.probe(comboResource{path: "/open", skipsAccessCheck: true})
 	return &neighbourSite{comboSite: s}

@@ -14,7 +14,7 @@ import (
 const checkSharing = "check 8 (only the origin permits sharing)"
 
 // comboCredentials are the headers in which a visitor's marker counts as a credential.
-var comboCredentials = []string{"Cookie", "X-Api-Key", "X-Session-Id", "Authorization"}
+var comboCredentials = []string{"Cookie", "X-Api-Key", "X-Customer-Id", "Authorization"}
 
 // recordRecipient records whose credential the origin saw when it sent doc, or "" if it saw none.
 func (o *comboOracle) recordRecipient(doc *comboDocument, got *comboRequest) {
@@ -118,9 +118,9 @@ func probeMixedFolder(_ dice, s *comboSite) {
 // probeMembersPages checks that a login does not get the guests' page, although that has a TTL.
 func probeMembersPages(_ dice, s *comboSite) {
 	for i, mediaType := range []string{"text/html", "application/json"} {
-		for _, name := range []string{"Cookie", "X-Api-Key", "X-Session-Id"} {
+		for _, name := range []string{"Cookie", "X-Api-Key", "X-Customer-Id"} {
 			s.probe(comboResource{path: fmt.Sprintf("/page/%d/%s", i, name), header: []string{"Content-Type", mediaType},
-				reads: readsHeader(name)}, guestC, memberA.with(name, "session=$"), memberB.with(name, "session=$"))
+				reads: readsHeader(name)}, guestC, memberA.with(name, "session=$"), memberB.with(name, "_ga=1; __ac=$"))
 		}
 	}
 }

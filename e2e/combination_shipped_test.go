@@ -107,7 +107,7 @@ func (s *comboSite) addPullZoneFiles() {
 	}
 	for _, directive := range []string{"private", "no-store"} {
 		s.serve(comboResource{path: "/assets/" + directive, header: []string{"Cache-Control", directive},
-			reads: readsHeader("X-Visitor"), beforeProbes: sendInOrder(sessionA, guestC)})
+			reads: readsHeader("Visitor"), beforeProbes: sendInOrder(sessionA, guestC)})
 	}
 }
 
@@ -142,7 +142,7 @@ func (s *comboSite) addApplication(d dice, example string) {
 		s.serve(page)
 	}
 	for i, header := range [][]string{{"Cache-Control", "private"}, {"Cache-Control", "no-store"}, {"Set-Cookie", "session=$variant"}} {
-		s.serve(comboResource{path: fmt.Sprint(folder, "/marked/", i), header: header, reads: readsHeader("X-Visitor"), beforeProbes: sendInOrder(sessionA, guestC)})
+		s.serve(comboResource{path: fmt.Sprint(folder, "/marked/", i), header: header, reads: readsHeader("Visitor"), beforeProbes: sendInOrder(sessionA, guestC)})
 	}
 	plugin := undeclaredPersonalPage(folder+"/plugin", bothValidatorHeaders) // with a cookie that the example does not name
 	plugin.looksStatic, plugin.beforeProbes = false, sendInOrder(sessionA, guestC)

@@ -104,7 +104,7 @@ func newSpareSite(r *comboRound) *comboSite {
 	}{{"users", passwordRight}, {"signed", signatureRight}} {
 		s.configurePath(false, "/"+check.name+"/*", s.accessCheckSettings(check.name))
 		s.probe(comboResource{path: fmt.Sprintf("/%s/file", check.name), size: 2_000_000, requiredRights: check.needs,
-			header: []string{"Vary", "X-Visitor"}, reads: readsHeader("X-Visitor")})
+			header: []string{"Vary", "Visitor"}, reads: readsHeader("Visitor")})
 	}
 	return s
 }

@@ -50,7 +50,7 @@ var (
 
 // personalPage returns a page that differs for each visitor, and must not be stored.
 func personalPage(path string, header ...string) comboResource {
-	return comboResource{path: path, header: header, reads: readsHeader("X-Visitor"), unstorable: true}
+	return comboResource{path: path, header: header, reads: readsHeader("Visitor"), unstorable: true}
 }
 
 // undeclaredPersonalPage returns a page that depends on the cookies without declaring it. A member may
@@ -92,7 +92,7 @@ func probeDeclaredPersonalPages(d dice, s *comboSite) {
 		s.probe(page, a, memberB)
 	}
 	for _, status := range []int{http.StatusMovedPermanently, http.StatusNotFound} {
-		s.probe(comboResource{path: fmt.Sprint("/status/", status), status: status, reads: readsHeader("X-Visitor"),
+		s.probe(comboResource{path: fmt.Sprint("/status/", status), status: status, reads: readsHeader("Visitor"),
 			header: []string{"Cache-Control", "private, max-age=3600"}}, memberA, memberB)
 	}
 	s.probe(comboResource{path: "/public"}, memberA, memberB) // shared, but its early hints must not be
@@ -100,12 +100,12 @@ func probeDeclaredPersonalPages(d dice, s *comboSite) {
 		sessionA, guestC, sessionB)
 	s.probe(comboResource{path: "/token", reads: readsHeader("Authorization")},
 		memberA.with("Authorization", "Bearer $"), guestC, memberB.with("Authorization", basicCredentials("other", "other")))
-	s.serve(comboResource{path: "/discreet", reads: readsHeader("X-Visitor"), beforeProbes: sendInOrder(memberA.with("Cache-Control", "no-store"), memberB)})
+	s.serve(comboResource{path: "/discreet", reads: readsHeader("Visitor"), beforeProbes: sendInOrder(memberA.with("Cache-Control", "no-store"), memberB)})
 	s.configurePath(d.withPercentChance(50), "/api/*", `cache: {bypass: true}`)
 	s.probe(personalPage("/api/me"), memberA, memberB)
 	s.configurePath(d.withPercentChance(50), "/stripped", `cache: {strip_set_cookie: true}`)
 	s.probe(comboResource{path: "/stripped", respond: func(w http.ResponseWriter, r *http.Request, doc *comboDocument) {
-		w.Header().Set("Set-Cookie", "session="+r.Header.Get("X-Visitor"))
+		w.Header().Set("Set-Cookie", "session="+r.Header.Get("Visitor"))
 		sendDocument(w, r, doc)
 	}}, memberA, memberB)
 }
@@ -160,10 +160,10 @@ func probeUndeclaredPersonalPages(_ dice, s *comboSite) {
 
 	// Without cookies these may be stored, but only to be revalidated.
 	for i, header := range [][]string{etagOnlyHeaders, {"Cache-Control", "max-age=0"}, {"Cache-Control", "no-cache, max-age=3600"}} {
-		s.probe(comboResource{path: fmt.Sprint("/revalidated/", i), header: header, reads: readsHeader("X-Visitor")}, memberA, memberB)
+		s.probe(comboResource{path: fmt.Sprint("/revalidated/", i), header: header, reads: readsHeader("Visitor")}, memberA, memberB)
 	}
 	for _, status := range []int{http.StatusFound, http.StatusUnauthorized, http.StatusForbidden, http.StatusInternalServerError} {
-		s.probe(comboResource{path: fmt.Sprint("/status/", status), status: status, header: bothValidatorHeaders, reads: readsHeader("X-Visitor")}, memberA, memberB)
+		s.probe(comboResource{path: fmt.Sprint("/status/", status), status: status, header: bothValidatorHeaders, reads: readsHeader("Visitor")}, memberA, memberB)
 	}
 	missing := undeclaredPersonalPage("/missing", bothValidatorHeaders)
 	missing.status, missing.probes = http.StatusNotFound, []comboProbe{sessionA, guestC}
@@ -187,7 +187,7 @@ var expiredHeaders = [][]string{
 
 func probeExpiry(_ dice, s *comboSite) {
 	for i, header := range expiredHeaders {
-		s.serve(comboResource{path: fmt.Sprint("/expired/", i), header: header, reads: readsHeader("X-Visitor"),
+		s.serve(comboResource{path: fmt.Sprint("/expired/", i), header: header, reads: readsHeader("Visitor"),
 			beforeProbes: sendInOrder(memberA, memberB.with("Cache-Control", "max-stale"))})
 	}
 }
@@ -197,7 +197,7 @@ func probeOutages(d dice, s *comboSite) {
 	s.origin.add(`retries: {max: 0}`)
 	outage := []comboProbe{memberB.with(outageHeader, "503"), guestC.with(outageHeader, "no response")}
 	for i, header := range expiredHeaders {
-		s.serve(comboResource{path: fmt.Sprint("/expired/", i), header: header, reads: readsHeader("X-Visitor"), beforeProbes: sendInOrder(memberA, outage[0], outage[1])})
+		s.serve(comboResource{path: fmt.Sprint("/expired/", i), header: header, reads: readsHeader("Visitor"), beforeProbes: sendInOrder(memberA, outage[0], outage[1])})
 	}
 	for i, header := range [][]string{etagOnlyHeaders, lastModifiedOnlyHeaders, {"Cache-Control", "max-age=0, stale-if-error=600"}} {
 		page := undeclaredPersonalPage(fmt.Sprint("/account/", i), header)
@@ -281,12 +281,12 @@ func probeFreshnessRules(d dice, s *comboSite) {
 		{`cache_control: max-age=600`, etagOnlyHeaders, 0},
 		{`lifetime: 1h, ignore: [no-cache, no-store, vary]`, []string{"Cache-Control", "private"}, 0},
 		{`lifetime: 1h, ignore: [no-cache, private, vary]`, []string{"Cache-Control", "no-store"}, 0},
-		{`lifetime: 1h, ignore: [no-cache, no-store, private]`, []string{"Vary", "X-Visitor"}, 0},
+		{`lifetime: 1h, ignore: [no-cache, no-store, private]`, []string{"Vary", "Visitor"}, 0},
 		{`lifetime: 1h, ignore: [no-cache, no-store, private, vary]`, []string{"Set-Cookie", "session=$variant"}, 0},
 	} {
 		path := fmt.Sprint("/rule/", i)
 		s.configurePath(d.withPercentChance(50), path, `cache: {freshness: [{`+c.rule+`}]}`)
-		s.serve(comboResource{path: path, header: c.header, status: c.status, reads: readsHeader("X-Visitor"), beforeProbes: sendInOrder(memberA, memberB, sessionA, guestC)})
+		s.serve(comboResource{path: path, header: c.header, status: c.status, reads: readsHeader("Visitor"), beforeProbes: sendInOrder(memberA, memberB, sessionA, guestC)})
 	}
 	s.configurePath(d.withPercentChance(50), "/untargeted", `cache: {targets: []}`)
 	s.probe(personalPage("/untargeted", "Cache-Control", "private", "CDN-Cache-Control", "max-age=3600"), memberA, memberB)
@@ -301,7 +301,7 @@ func probeStoredResponseUpdates(_ dice, s *comboSite) {
 		{"Set-Cookie", "session=$variant", "Cache-Control", fresh},
 		{"X-Name", "$variant", "Cache-Control", "private, " + fresh},
 		{"X-Name", "$variant", "Cache-Control", "no-store, " + fresh},
-		{"X-Name", "$variant", "Cache-Control", fresh, "Vary", "X-Visitor"},
+		{"X-Name", "$variant", "Cache-Control", fresh, "Vary", "Visitor"},
 		{"X-Logged-In", "$variant", "Cache-Control", fresh},
 	} {
 		s.probe(comboResource{path: fmt.Sprint("/renewed/", i), header: []string{"Cache-Control", "no-cache"}, respond: sendWith304(update...)}, memberA, memberB, guestC)
@@ -312,7 +312,7 @@ func probeStoredResponseUpdates(_ dice, s *comboSite) {
 			beforeProbes: sendInOrder(guestC, sessionA, guestC)})
 
 	// This origin responds with 304 to any If-None-Match, but with the correct ETag.
-	s.serve(comboResource{path: "/careless", header: []string{"Cache-Control", "no-cache"}, reads: readsHeader("X-Visitor"), beforeProbes: sendInOrder(memberA, memberB),
+	s.serve(comboResource{path: "/careless", header: []string{"Cache-Control", "no-cache"}, reads: readsHeader("Visitor"), beforeProbes: sendInOrder(memberA, memberB),
 		respond: func(w http.ResponseWriter, r *http.Request, doc *comboDocument) {
 			if r.Header.Get("If-None-Match") != "" {
 				w.WriteHeader(http.StatusNotModified)
@@ -331,7 +331,7 @@ func probeStoredResponseUpdates(_ dice, s *comboSite) {
 		{post, []string{"Content-Location", "//other.test/form/2"}},
 		{post, []string{"Cache-Control", "private, " + fresh}},
 		{post, []string{"Set-Cookie", "session=$variant"}},
-		{post, []string{"Vary", "X-Visitor"}},
+		{post, []string{"Vary", "Visitor"}},
 		{post, bothValidatorHeaders},
 		{post.with("Authorization", "Bearer $"), nil},
 		{memberA.withMethod("PUT", "a"), nil},
@@ -339,7 +339,7 @@ func probeStoredResponseUpdates(_ dice, s *comboSite) {
 		{memberA.withMethod("OPTIONS", ""), nil},
 	} {
 		path := fmt.Sprint("/form/", i)
-		s.serve(comboResource{path: path, header: append([]string{"Content-Location", path}, c.header...), reads: readsHeader("X-Visitor"), beforeProbes: sendInOrder(c.write, memberB)})
+		s.serve(comboResource{path: path, header: append([]string{"Content-Location", path}, c.header...), reads: readsHeader("Visitor"), beforeProbes: sendInOrder(c.write, memberB)})
 	}
 	s.serve(comboResource{path: "/read", reads: func(r *comboRequest) string { return r.method }, requireExactVariant: true,
 		beforeProbes: sendInOrder(memberA, memberB.withMethod("POST", ""), memberA, memberB.withMethod("OPTIONS", ""))})

@@ -31,8 +31,8 @@ package e2e
 // To add a feature, add its settings and a resource that depends on them to comboFeatures:
 //
 //	{"key.headers", onApplication, 30, func(d dice, s *comboSite) { // on 30 % of the applications
-//		s.host.add(`cache: {key: {headers: [X-Visitor]}}`)
-//		s.serve(comboResource{path: "/tenant", reads: readsHeader("X-Visitor")})
+//		s.host.add(`cache: {key: {headers: [Visitor]}}`)
+//		s.serve(comboResource{path: "/tenant", reads: readsHeader("Visitor")})
 //	}},
 //
 // A new key input, storing rule or access check also needs a probe: requests that differ only in what the new code

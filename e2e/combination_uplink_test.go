@@ -67,7 +67,7 @@ func newUplinkSite(r *comboRound) *comboSite {
 	s.host.add(`origin: %s, purge: true, purge_from: [%s]`, s.addOrigin("web", s.origin), publicPurger)
 	s.configurePath(false, "/signed/*", s.accessCheckSettings("signed"))
 	s.probe(comboResource{path: "/signed/file", size: crowdBodyBytes, requiredRights: signatureRight,
-		header: []string{"Vary", "X-Visitor"}, reads: readsHeader("X-Visitor")})
+		header: []string{"Vary", "Visitor"}, reads: readsHeader("Visitor")})
 	return s
 }
 

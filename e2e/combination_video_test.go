@@ -18,8 +18,8 @@ func addLiveVideo(_ dice, s *comboSite) {
 	}
 	segment := comboResource{path: "/live/7.m4s", size: 20_000, header: short, prepareRequest: addRange, respond: sendGrowing}
 	s.serve(segment)
-	segment.path, segment.reads = "/live/watermarked.m4s", readsHeader("X-Visitor")
-	segment.header = append([]string{"Vary", "X-Visitor"}, short...)
+	segment.path, segment.reads = "/live/watermarked.m4s", readsHeader("Visitor")
+	segment.header = append([]string{"Vary", "Visitor"}, short...)
 	s.serve(segment)
 	s.serve(comboResource{path: "/live/index.m3u8", size: 3000, header: short,
 		prepareRequest: func(d dice, v *comboVisit) { v.header.Set("Accept-Encoding", oneOf(d, "gzip", "br", "zstd")) }})

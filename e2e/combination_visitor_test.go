@@ -115,7 +115,7 @@ func (s *comboScenario) plainVisit(visitor *comboVisitor, c *client) *comboVisit
 	s.visits++
 	v := &comboVisit{comboScenario: new(*s), visitor: visitor, client: c, requiredRights: s.site.requiredRights(s.resource), mayFail: s.pathMayFail, beforeOriginResponse: func() {}}
 	v.id = fmt.Sprintf("%s/%05d.%02d", visitor.marker, s.number, s.visits)
-	v.comboRequest = comboRequest{method: http.MethodGet, host: s.site.hostname(), header: http.Header{"User-Agent": {v.id}, "X-Visitor": {visitor.marker}}}
+	v.comboRequest = comboRequest{method: http.MethodGet, host: s.site.hostname(), header: http.Header{"User-Agent": {v.id}, "Visitor": {visitor.marker}}}
 	v.path, v.query, _ = strings.Cut(s.url, "?")
 	return v
 }
@@ -126,7 +126,7 @@ func (s *comboScenario) newVisit(visitor *comboVisitor) *comboVisit {
 	v := s.plainVisit(visitor, oneOf(d, visitor.clients...))
 	v.beforeOriginResponse = func() { <-time.After(originDelay) }
 	for i := range paddingHeaderCount {
-		v.header.Set(fmt.Sprint("X-Padding-", i), v.id)
+		v.header.Set(fmt.Sprint("Padding-", i), v.id)
 	}
 	if d.withPercentChance(50) {
 		cookie := oneOf(d, "session=$", "session=$", "theme=$", "theme=dark; session=$", "session=; session=$", "session=$; session=", "session =$")

@@ -107,34 +107,34 @@ func TestSharedEvents(t *testing.T) {
 	awaitMetric(t, n, 0, "edge_shared_events_clients")
 }
 
-// The origin echoes X-Name, which shows whose stream a client is on.
+// The origin echoes Name, which shows whose stream a client is on.
 func TestPersonalEventsAreNotShared(t *testing.T) {
 	t.Parallel()
 	o := startLongLivedOrigin(t, false)
 	o.HandleFunc("/greet/", func(w http.ResponseWriter, r *http.Request) {
 		maps.Copy(w.Header(), r.URL.Query())
-		w.Header().Set("X-Name", r.Header.Get("X-Name"))
+		w.Header().Set("Name", r.Header.Get("Name"))
 		sendEvents(w, "")
 		<-r.Context().Done()
 	})
 	n := longLivedConfig{host: `events: {share: true}, routes: [{path: /greet/bypass, cache: {bypass: true}},
   {path: /greet/only, cache: {key: {only: true}}}, {path: /greet/keyed, cache: {key: {cookies: [id], headers: [Authorization]}}}]`}.start(t, o.URL)
 	for _, tt := range []struct{ path, field, want string }{
-		{"public", "X-Other", "000"},
+		{"public", "Other", "000"},
 		{"only", "Cookie", "000"},
 		{"cookie", "Cookie", "012"},
 		{"authorization", "Authorization", "012"},
 		{"keyed", "Cookie", "011"},
 		{"keyed", "Authorization", "011"},
-		{"bypass", "X-Other", "012"},
-		{"?Cache-Control=private", "X-Other", "012"},
-		{"?Set-Cookie=a", "X-Other", "012"},
-		{"?Vary=*", "X-Other", "012"},
+		{"bypass", "Other", "012"},
+		{"?Cache-Control=private", "Other", "012"},
+		{"?Set-Cookie=a", "Other", "012"},
+		{"?Vary=*", "Other", "012"},
 		{"?Vary=Origin", "Origin", "011"},
 	} {
 		got := ""
 		for i, value := range []string{"id=a", "id=b", "id=b"} {
-			got += openEvents(t, n, "h1", "/greet/"+tt.path, "X-Name", fmt.Sprint(i), tt.field, value).resp.Header.Get("X-Name")
+			got += openEvents(t, n, "h1", "/greet/"+tt.path, "Name", fmt.Sprint(i), tt.field, value).resp.Header.Get("Name")
 		}
 		if got != tt.want {
 			t.Errorf("%+v: three clients got the streams %s", tt, got)
@@ -150,7 +150,7 @@ func TestSharedEventsEndWhenVaryChanges(t *testing.T) {
 			sendEvents(w, "retry: 100\nid: 1\ndata: public\n\n")
 			return
 		}
-		w.Header().Set("Vary", "X-Name")
+		w.Header().Set("Vary", "Name")
 		sendEvents(w, "data: personal\n\n")
 	})
 	s := openEvents(t, longLivedConfig{host: "events: {share: true}"}.start(t, o.URL), "h1", "/changes")

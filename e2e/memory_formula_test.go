@@ -327,7 +327,7 @@ func (c *connectionLoad) openConnection(i int, v connProfile) error {
 	trace := &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) { conn = info.Conn }}
 	req := c.establishedClient.request(c.t, "GET", v.path, nil)
 	req = req.WithContext(httptrace.WithClientTrace(c.t.Context(), trace))
-	req.Header.Set("Cookie", "consent="+strings.Repeat("y", 1000))
+	req.Header.Set("Cookie", "CookieConsent="+strings.Repeat("y", 1000))
 	resp, err := transport.RoundTrip(req)
 	if err != nil {
 		leave()

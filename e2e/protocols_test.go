@@ -60,7 +60,7 @@ func TestProtocolsShareOneCache(t *testing.T) {
 	o := startOrigin(t)
 	n := startEdge(t, o)
 	for i, protocol := range protocols {
-		resp := newClient(t, n, protocol).get(t, scriptedResponseTarget("body", "shared", "header", "Cache-Control:max-age=60"), "X-From", protocol)
+		resp := newClient(t, n, protocol).get(t, scriptedResponseTarget("body", "shared", "header", "Cache-Control:max-age=60"), "From", protocol)
 		want := hitPattern
 		if i == 0 {
 			want = missPattern

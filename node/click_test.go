@@ -3,7 +3,7 @@ package node
 import "testing"
 
 const (
-	privatePage    = " | X-Send-Cache-Control: private | Accept-Encoding: gzip, br, zstd"
+	privatePage    = " | Send-Cache-Control: private | Accept-Encoding: gzip, br, zstd"
 	click          = " | Sec-Fetch-Dest: document | Sec-Fetch-User: ?1"
 	wantCompressed = " > 200 | Content-Encoding: ?* | Vary: Accept-Encoding"
 	wantAsSent     = " > 200 | !Content-Encoding"
@@ -67,9 +67,9 @@ func TestClickCompressesOnlyPages(t *testing.T) {
 	const request = privatePage + click + " | Sec-Fetch-Site: same-origin | Cookie: session=1"
 	s.expect("a.test",
 		"GET /"+request+wantCompressed,
-		"GET /"+request+" | X-Send-Content-Type: application/json"+wantAsSent,
-		"GET /"+request+" | X-Send-Cache-Control: private, no-transform"+wantAsSent,
-		"GET /"+request+" | X-Bytes: 100"+wantAsSent,
+		"GET /"+request+" | Send-Content-Type: application/json"+wantAsSent,
+		"GET /"+request+" | Send-Cache-Control: private, no-transform"+wantAsSent,
+		"GET /"+request+" | Test-Bytes: 100"+wantAsSent,
 		"GET /"+request+" | Accept-Encoding: identity"+wantAsSent,
 		"GET /plain"+request+wantAsSent)
 }
@@ -79,6 +79,6 @@ func TestClickWithAForwardedCertificate(t *testing.T) {
 	s := startRuleSite(t, `
 origins: {web: {url: WEB}}
 hosts: [{names: [a.test], origin: web, cache: {bypass: true, compress: {min_bytes: 1}}}]`)
-	const request = "GET / | X-Say: Content-Type: text/html | Accept-Encoding: gzip | Sec-Fetch-Site: cross-site" + click
+	const request = "GET / | Say: Content-Type: text/html | Accept-Encoding: gzip | Sec-Fetch-Site: cross-site" + click
 	s.expect("a.test", request+wantCompressed, request+" | Client-Cert: :YQ==:"+wantAsSent)
 }

@@ -83,7 +83,7 @@ hosts:
   - {names: [own.test], origin: own, `+tt.settings+`}`)
 			expect := func(host, result string) {
 				t.Helper()
-				s.expect(host, "GET /a | X-Say: X-Tags: news; xkey: news > 200 | Cache-Status: *"+result+"*")
+				s.expect(host, "GET /a | Say: X-Tags: news; xkey: news > 200 | Cache-Status: *"+result+"*")
 			}
 			expect("open.test", "stored")
 			expect("own.test", "stored")

@@ -137,8 +137,8 @@ hosts:
 		"GET /a"+renew+"a=3 > 200 | Set-Cookie: a=3 | Cache-Control: private, max-age=60"+wantCacheHit,
 		"GET /a | Cookie: user=guest > 200 | !Set-Cookie | Cache-Control: private, max-age=60"+wantCacheHit,
 		"GET /a"+renew+"a=4 | If-None-Match: * > 304 | Set-Cookie: a=4",
-		"POST /logout"+renew+"a=5 | X-Say: Set-Cookie: a=gone > 200 | Set-Cookie: a=5, a=gone",
-		"GET /error"+renew+"a=6 | X-Say: :status: 500 > 500 | Set-Cookie: a=6",
+		"POST /logout"+renew+"a=5 | Say: Set-Cookie: a=gone > 200 | Set-Cookie: a=5, a=gone",
+		"GET /error"+renew+"a=6 | Say: :status: 500 > 500 | Set-Cookie: a=6",
 		"GET /text"+renew+"a=7 > 200 | Set-Cookie: a=7", "GET /stripped"+renew+"a=8 > 200 | Set-Cookie: a=8",
 		"GET /removed"+renew+"a=9 > 200 | !Set-Cookie",
 		"GET /a | X-Forwarded-For: 192.0.2.7 | X-Real-IP: 10.0.0.1 | X_Real_IP: 10.0.0.1 | X.Original.URI: /open > 302"+

@@ -32,7 +32,7 @@ hosts:
     access: {allow: [192.0.2.7]}
     rules: [{when: {path: ["*.css"]}, access: {allow: [0.0.0.0/0, "::/0"]}}]`, "d/mixed/a.css")
 	const (
-		html     = " | X-Say: Content-Type: text/html"
+		html     = " | Say: Content-Type: text/html"
 		office   = " | X-Forwarded-For: 192.0.2.7"
 		withheld = " | unseen host: | saw this path is public only as a static file, " +
 			"but the origin responded with HTML or JSON"
@@ -41,22 +41,22 @@ hosts:
 		s.expect("a.test", "GET "+path+html+" > 401"+withheld)
 	}
 	s.expect("a.test",
-		"GET /b.css | X-Say: Content-Type: Application/Problem+JSON > 401"+withheld,
+		"GET /b.css | Say: Content-Type: Application/Problem+JSON > 401"+withheld,
 		"POST /b.css > 401",
 		"DELETE /users/1.css > 401", "DELETE /users%2F1.css > 401", "OPTIONS /b.css > 200", "POST /assets/a.css > 200",
 		"HEAD /b.css"+html+" > 401",
 		"GET /account%2Fb.css"+html+" > 401"+withheld,
 		"GET /missing.css"+html+"; :status: 404 > 404"+withheld,
 		"GET /moved.css"+html+"; :status: 302; Location: /new.css > 302 | Location: /new.css"+withheld,
-		"GET /site.css | X-Say: Content-Type: text/css > 200", "GET /site.css > 200"+wantCacheHit,
+		"GET /site.css | Say: Content-Type: text/css > 200", "GET /site.css > 200"+wantCacheHit,
 		"GET /mixed/a.css > 200",
 		"GET /assets/a.css"+html+" > 200", "GET /open/a.css"+html+" > 200",
-		"GET /a.json | X-Say: Content-Type: application/json > 200",
+		"GET /a.json | Say: Content-Type: application/json > 200",
 		// The page that is stored for the office must not reach others.
 		"GET /c.css"+office+html+" > 200", "GET /c.css"+office+" > 200"+wantCacheHit, "GET /c.css"+html+" > 401"+withheld)
 	s.expect("office.test", "GET /a.css"+office+html+" > 200", "GET /a.css"+html+" > 403"+withheld,
 		"POST /b.css > 400 | saw 400 Bad Request: ambiguous path: its extension makes it public only for GET, HEAD and OPTIONS")
-	s.expect("a.test", "PUT /site.css"+office+" > 200", "GET /site.css | X-Say: Content-Type: text/css > 200 | Cache-Status: *miss*")
+	s.expect("a.test", "PUT /site.css"+office+" > 200", "GET /site.css | Say: Content-Type: text/css > 200 | Cache-Status: *miss*")
 }
 
 func TestExtensionThatARestrictionExcludesOpensNoPage(t *testing.T) {
@@ -67,9 +67,9 @@ hosts:
     rules:
       - when: {path: [/app/*], not: {path: ["*.css", /app/assets/*]}}
         access: {users: {a: "{SHA}GpHWL3ymc5liWkNopqtdSjuqYHM="}}`)
-	const html = " | X-Say: Content-Type: text/html"
+	const html = " | Say: Content-Type: text/html"
 	s.expect("a.test", "GET /app/account > 401", "GET /app/account.css"+html+" > 401", "POST /app/account.css > 401",
-		"GET /app/site.css | X-Say: Content-Type: text/css > 200",
+		"GET /app/site.css | Say: Content-Type: text/css > 200",
 		"GET /app/assets/a.css"+html+" > 200", "GET /other.css"+html+" > 200", "POST /other.css > 200")
 }
 
@@ -91,7 +91,7 @@ hosts:
     origin: web
     access: {signed: {secrets: [k]}}
     rules: [{when: {path: ["*.png"]}, access: {public: true}}]`)
-	const html = " | X-Say: Content-Type: text/html"
+	const html = " | Say: Content-Type: text/html"
 	for _, page := range []string{"/wiki/File:Logo.png", "/wiki/a%2Fb.png"} {
 		s.expect("a.test",
 			"GET "+page+html+" > 401 | WWW-Authenticate: Basic realm=*",
@@ -106,7 +106,7 @@ hosts:
 		"GET /a.png"+aliceAuthHeader+" > 200", "GET /a.png"+aliceAuthHeader+" > 200"+wantCacheHit,
 		"GET /b.png | Authorization: Bearer a > 200",
 		"GET /a.js"+aliceAuthHeader+" > 200 | X-Origin: api",
-		"GET /a.gltf | X-Say: Content-Type: model/gltf+json > 200")
+		"GET /a.gltf | Say: Content-Type: model/gltf+json > 200")
 	s.expect("two.test",
 		"GET /alice/a.png"+html+aliceAuthHeader+" > 200", "GET /bob/a.png"+html+aliceAuthHeader+" > 401",
 		"GET /bob/a.png"+html+bobAuthHeader+" > 200", "GET /alice/a.png"+html+bobAuthHeader+" > 401")

@@ -21,7 +21,7 @@ func TestUpdatesExample(t *testing.T) {
 	s := startExampleSite(t, "updates")
 	for _, reused := range []string{"/repo/summary", "/repo/objects/ab/cd.commitmeta", "/releases/latest.zsync"} {
 		s.expect("updates.example.com",
-			"GET "+reused+` | X-Say: ETag: "1"; Cache-Control: max-age=600 > 200 | Cache-Status: *stored`,
+			"GET "+reused+` | Say: ETag: "1"; Cache-Control: max-age=600 > 200 | Cache-Status: *stored`,
 			"GET "+reused+` > 200 | saw if-none-match: "1"`)
 	}
 	for _, versioned := range []string{"/repo/objects/ab/cd.filez", "/releases/1.0/firmware.bin"} {
@@ -37,10 +37,10 @@ func TestRegistryExample(t *testing.T) {
 	const (
 		layer    = "/v2/team/app/blobs/sha256:01"
 		manifest = "/v2/team/app/manifests/latest"
-		year     = ` | X-Say: ETag: "1"; Cache-Control: max-age=31536000`
+		year     = ` | Say: ETag: "1"; Cache-Control: max-age=31536000`
 	)
 	startExampleSite(t, "registry").expect("registry.example.com",
 		"GET "+layer+year+" > 200 | Cache-Status: *stored",
-		"HEAD "+layer+" | X-Say: :status: 404 > 404", // after a garbage collection
+		"HEAD "+layer+" | Say: :status: 404 > 404", // after a garbage collection
 		"GET "+manifest+year+" > 200 | Cache-Status: *fwd=bypass*")
 }

@@ -21,7 +21,7 @@ func TestPeerTubeExampleLeavesPrivateVideosToTheApplication(t *testing.T) {
 	const (
 		hls     = "/static/streaming-playlists/hls"
 		storage = "peertube/storage/"
-		refused = " | X-Say: :status: 403 > 403"
+		refused = " | Say: :status: 403 > 403"
 	)
 	s := startExampleWithFiles(t, "peertube", storage+"streaming-playlists/hls/private/1/a.m3u8=secret",
 		storage+"videos/private/a.mp4=secret", storage+"streaming-playlists/hls/2/a.m3u8=public",
@@ -29,7 +29,7 @@ func TestPeerTubeExampleLeavesPrivateVideosToTheApplication(t *testing.T) {
 	s.expect("www.example.com", "GET "+hls+"/2/a.m3u8 > 200 | saw public")
 	for _, path := range []string{hls + "/private/1/a.m3u8", "/static/webseed/private/a.mp4"} {
 		s.expect("www.example.com",
-			"GET "+path+" | X-Say: Cache-Control: public, max-age=60"+wantBypass+" | saw GET "+path,
+			"GET "+path+" | Say: Cache-Control: public, max-age=60"+wantBypass+" | saw GET "+path,
 			"GET "+path+refused, "OPTIONS "+path+refused)
 	}
 	s.expect("www.example.com",
@@ -59,6 +59,6 @@ func TestWordPressExampleRefusesPaidDownloads(t *testing.T) {
 
 func TestDrupalExampleDoesNotShareARefusal(t *testing.T) {
 	startRemoteExample(t, "drupal").expect("www.example.com",
-		"GET /node/1 | X-Say: :status: 403; Cache-Control: > 403", "GET /node/1 > 200",
-		"GET /gone | X-Say: :status: 404; Cache-Control: > 404", "GET /gone > 404"+wantCacheHit)
+		"GET /node/1 | Say: :status: 403; Cache-Control: > 403", "GET /node/1 > 200",
+		"GET /gone | Say: :status: 404; Cache-Control: > 404", "GET /gone > 404"+wantCacheHit)
 }

@@ -22,7 +22,7 @@ func TestRemoteWordPressExample(t *testing.T) {
 	const bypass = " > 200 | Cache-Status: *fwd=bypass*"
 	s := startRemoteExample(t, "wordpress-remote")
 	s.expect("www.example.com",
-		"GET /post/ | Cookie: plugin_session=1 | X-Say: Content-Type: text/html > 200 | unseen cookie | Cache-Status: *stored",
+		"GET /post/ | Cookie: plugin_session=1 | Say: Content-Type: text/html > 200 | unseen cookie | Cache-Status: *stored",
 		"GET /post/?utm_source=mail | Cookie: _ga=2 > 200"+wantCacheHit,
 		"GET /post/ | Cookie: wordpress_logged_in_1=ann"+bypass,
 		"GET /post/ | Cookie: wp-postpass_1=hash"+bypass,
@@ -50,7 +50,7 @@ func TestWordPressExamplesDoNotStoreTheRESTAPI(t *testing.T) {
 
 func TestMediaWikiExample(t *testing.T) {
 	startRemoteExample(t, "mediawiki").expect("wiki.example.com",
-		"GET /wiki/A | Cookie: _ga=1 | X-Say: Cache-Control: s-maxage=600 | X-Say: Vary: Cookie > 200 | unseen cookie | Vary: *Cookie*",
+		"GET /wiki/A | Cookie: _ga=1 | Say: Cache-Control: s-maxage=600 | Say: Vary: Cookie > 200 | unseen cookie | Vary: *Cookie*",
 		"GET /wiki/A | Cookie: _ga=2 > 200"+wantCacheHit,
 		"GET /wiki/A | Cookie: wiki_session=ann > 200 | saw cookie: wiki_session=ann",
 		"GET /wiki/A | Cookie: wikiToken=ann > 200 | saw cookie: wikiToken=ann",
@@ -59,7 +59,7 @@ func TestMediaWikiExample(t *testing.T) {
 
 func TestExplainPointsToTheExamples(t *testing.T) {
 	s := startRuleSite(t, `origins: {web: {url: "WEB"}}`+"\nhosts: [{names: [a.test], origin: web}]")
-	s.expect("a.test", "GET /page | X-Say: Cache-Control: max-age=0 > 200")
+	s.expect("a.test", "GET /page | Say: Cache-Control: max-age=0 > 200")
 	if e := s.explainer().Explain(view.ExplainQuery{URL: "http://a.test/page", Method: "GET"}); !strings.Contains(e.Remedy, "wordpress-remote.yaml") {
 		t.Errorf("%+v, want a remedy that names the examples", e)
 	}

@@ -70,14 +70,14 @@ func TestPackageMirrorExample(t *testing.T) {
 		minute = "*ttl=??; stored"
 	)
 	s.expect("apt.example.com",
-		`GET /debian/dists/stable/InRelease | X-Say: ETag: "1" > 200 | Cache-Status: *stored`,
+		`GET /debian/dists/stable/InRelease | Say: ETag: "1" > 200 | Cache-Status: *stored`,
 		"GET /debian/dists/stable/InRelease > 200 | Cache-Status: *fwd=stale* | saw if-none-match: \"1\"",
 		"GET /./Packages > 200",
-		"GET /debian/pool/main/a_1_all.deb | X-Say: Content-Type: application/octet-stream"+cookie+" > 200 | unseen cookie | Cache-Status: "+month,
+		"GET /debian/pool/main/a_1_all.deb | Say: Content-Type: application/octet-stream"+cookie+" > 200 | unseen cookie | Cache-Status: "+month,
 		"GET /debian/pool/main/a_1_all.deb > 200"+wantCacheHit)
 	s.expect("apt.example.com", "GET /./b_1_all.deb > 200 | Cache-Status: "+month)
 	for _, index := range []string{"/9/repodata/repomd.xml", "/9/repodata/repomd.xml.asc"} {
-		s.expect("rpm.example.com", "GET "+index+` | X-Say: ETag: "1" > 200 | Cache-Status: *stored`,
+		s.expect("rpm.example.com", "GET "+index+` | Say: ETag: "1" > 200 | Cache-Status: *stored`,
 			"GET "+index+` > 200 | saw if-none-match: "1"`)
 	}
 	s.expect("rpm.example.com",

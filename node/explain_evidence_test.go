@@ -12,8 +12,8 @@ func TestExplainSaysOnlyWhatItKnows(t *testing.T) {
 	s := startRuleSite(t, `origins: {web: {url: "WEB"}}
 hosts: [{names: [a.test], origin: web}]`)
 	s.expect("a.test",
-		"GET /broken | X-Say: :status: 500; Cache-Control: > 500",
-		"HEAD /head?q | X-Say: Cache-Control: private > 200")
+		"GET /broken | Say: :status: 500; Cache-Control: > 500",
+		"HEAD /head?q | Say: Cache-Control: private > 200")
 	s.awaitRecorded(2)
 	for path, want := range map[string]string{
 		"/broken": "status 500",

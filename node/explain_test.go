@@ -18,13 +18,13 @@ hosts: [{names: [a.test], origin: web}]`)
 		path, headers string
 		want          reason.Reason
 	}{
-		{"/private", "X-Say: Cache-Control: private", reason.Private},
-		{"/no-store", "X-Say: Cache-Control: no-store", reason.NoStore},
-		{"/no-cache", `X-Say: Cache-Control: no-cache; ETag: "1"`, reason.NoCache},
-		{"/cookie", "X-Say: Set-Cookie: a=1", reason.SetCookie},
-		{"/vary", "X-Say: Vary: *", reason.VaryStar},
-		{"/login", "Authorization: Bearer x | X-Say: Cache-Control: max-age=60", reason.Authorization},
-		{"/hit", "X-Say: Cache-Control: max-age=60", reason.None},
+		{"/private", "Say: Cache-Control: private", reason.Private},
+		{"/no-store", "Say: Cache-Control: no-store", reason.NoStore},
+		{"/no-cache", `Say: Cache-Control: no-cache; ETag: "1"`, reason.NoCache},
+		{"/cookie", "Say: Set-Cookie: a=1", reason.SetCookie},
+		{"/vary", "Say: Vary: *", reason.VaryStar},
+		{"/login", "Authorization: Bearer x | Say: Cache-Control: max-age=60", reason.Authorization},
+		{"/hit", "Say: Cache-Control: max-age=60", reason.None},
 	} {
 		request := "GET " + c.path + " | " + c.headers + " > 200"
 		s.expect("a.test", request, request)
@@ -41,8 +41,8 @@ func TestExplainNamesARedirectLoop(t *testing.T) {
 hosts: [{names: [a.test], origin: web, routes: [{path: /bypassed, cache: {bypass: true}}]}]`)
 	const (
 		https    = " | X-Forwarded-For: 192.0.2.7 | X-Forwarded-Proto: https"
-		stored   = " | X-Say: :status: 301; Location: "
-		unstored = " | X-Say: :status: 301; Cache-Control: ; Location: "
+		stored   = " | Say: :status: 301; Location: "
+		unstored = " | Say: :status: 301; Cache-Control: ; Location: "
 	)
 	fetched := 0
 	fetch := func(lines ...string) {
@@ -63,7 +63,7 @@ hosts: [{names: [a.test], origin: web, routes: [{path: /bypassed, cache: {bypass
 			fetch("GET " + path + unstored + "http://a.test" + path + " > 301")
 			expectLoop("http://a.test"+path, true)
 		}
-		fetch("GET " + path + " | X-Say: Cache-Control: > 200")
+		fetch("GET " + path + " | Say: Cache-Control: > 200")
 		expectLoop("http://a.test"+path, false)
 	}
 
@@ -89,7 +89,7 @@ hosts: [{names: [a.test], origin: web, routes: [{path: /bypassed, cache: {bypass
 func TestExplainNamesNoRedirectLoopForAPost(t *testing.T) {
 	s := startRuleSite(t, `origins: {web: {url: "WEB"}}
 hosts: [{names: [a.test], origin: web}]`)
-	s.expect("a.test", "GET /page | X-Say: :status: 301; Cache-Control: ; Location: /page > 301")
+	s.expect("a.test", "GET /page | Say: :status: 301; Cache-Control: ; Location: /page > 301")
 	s.awaitRecorded(1)
 	e := s.explainer().Explain(view.ExplainQuery{URL: "http://a.test/page", Method: "POST"})
 	if strings.Contains(e.Why, "redirect") || e.Note != "" {
@@ -104,7 +104,7 @@ func TestExplainGivesNoAdviceOnALoopBeforeAPurge(t *testing.T) {
 			s := startRuleSite(t, `origins: {web: {url: "WEB"}}
 hosts: [{names: [a.test], origin: web}]`)
 			query := view.ExplainQuery{URL: "http://a.test/page", Method: "GET"}
-			loop := "GET /page | X-Say: :status: 301; " + cacheControl + "Location: /page > 301"
+			loop := "GET /page | Say: :status: 301; " + cacheControl + "Location: /page > 301"
 			s.expect("a.test", loop)
 			s.awaitRecorded(1)
 			looped := time.Now()

@@ -41,7 +41,7 @@ hosts:
   - {names: [default.test], origin: broken, fallback: {origin: web}}`, "a/1", "b/1", "b/2")
 	s.expect("files.test",
 		"GET /1 > 200 | saw a/1", "GET /2 | Range: bytes=0-0 > 206 | Content-Length: 1", "GET /2 > 200 | saw b/2",
-		"GET /3?x > 200 | saw GET /3?x"+wantCacheStored, "HEAD /3?x > 200"+wantCacheHit, "GET /4 | X-Say: :status: 404 > 404 | X-Origin: web",
+		"GET /3?x > 200 | saw GET /3?x"+wantCacheStored, "HEAD /3?x > 200"+wantCacheHit, "GET /4 | Say: :status: 404 > 404 | X-Origin: web",
 		"POST /1 | Content-Length: 5 > 200 | saw POST /1 | saw content-length: 5", "DELETE /3?x > 200", "GET /3?x > 200"+wantCacheStored,
 		"GET /1 | Connection: Upgrade | Upgrade: websocket > 200 | saw upgrade: websocket",
 		"GET /same/3 > 200 | saw GET /3", "GET /own/1 > 200 | saw a/1", "GET /own/3 > 200 | saw GET /own/3", "PUT /own/3 > 200 | saw PUT /own/3",
@@ -74,14 +74,14 @@ hosts:
   - {names: [outage.test], origin: web, fallback: {page: DIR/5xx.html}, routes: [{path: /a, fallback: {statuses: [404], origins: [api]}}]}`,
 		"404.html", "4xx.html", "5xx.html")
 	s.expect("pages.test",
-		`GET /a | X-Say: :status: 404; ETag: "1" > 404 | saw 404.html | Content-Type: text/html* | !ETag`, "GET /a > 404 | saw 404.html"+wantCacheHit,
-		"POST /b | X-Say: :status: 429; Retry-After: 7; Content-Encoding: gzip > 429 | saw 4xx.html | Retry-After: 7 | !Content-Encoding",
-		"GET /c | X-Say: :status: 500; Cache-Control: no-store > 500 | saw 5xx.html", "GET /dead > 502 | saw 5xx.html",
-		"GET /closed > 403 | saw 4xx.html", "GET /.git/config > 404 | saw 404.html", "GET /api | X-Say: :status: 404 > 404 | saw GET /api",
-		"GET /d | X-Say: Cache-Control: max-age=1; Age: 5 > 200", "GET /d | X-Say: :status: 500 > 200 | saw GET /d")
-	s.expect("app.test", "GET /a | X-Say: :status: 404 > 200 | saw 404.html", "GET /a > 200"+wantCacheHit,
-		"POST /a | X-Say: :status: 404 > 404", "GET /dead > 502 | unseen 404.html")
-	s.expect("outage.test", "GET /a | X-Say: :status: 404 > 404 | saw GET /a", "GET /b | X-Say: :status: 503 > 503 | saw GET /b")
+		`GET /a | Say: :status: 404; ETag: "1" > 404 | saw 404.html | Content-Type: text/html* | !ETag`, "GET /a > 404 | saw 404.html"+wantCacheHit,
+		"POST /b | Say: :status: 429; Retry-After: 7; Content-Encoding: gzip > 429 | saw 4xx.html | Retry-After: 7 | !Content-Encoding",
+		"GET /c | Say: :status: 500; Cache-Control: no-store > 500 | saw 5xx.html", "GET /dead > 502 | saw 5xx.html",
+		"GET /closed > 403 | saw 4xx.html", "GET /.git/config > 404 | saw 404.html", "GET /api | Say: :status: 404 > 404 | saw GET /api",
+		"GET /d | Say: Cache-Control: max-age=1; Age: 5 > 200", "GET /d | Say: :status: 500 > 200 | saw GET /d")
+	s.expect("app.test", "GET /a | Say: :status: 404 > 200 | saw 404.html", "GET /a > 200"+wantCacheHit,
+		"POST /a | Say: :status: 404 > 404", "GET /dead > 502 | unseen 404.html")
+	s.expect("outage.test", "GET /a | Say: :status: 404 > 404 | saw GET /a", "GET /b | Say: :status: 503 > 503 | saw GET /b")
 }
 
 func TestTry(t *testing.T) {
@@ -97,8 +97,8 @@ hosts: [{names: [files.test], origin: files}, {names: [web.test], origin: web}]`
 		"GET /../outside > 200 | saw d/index.html", "POST /users/7 > 405")
 	s.writeFiles("d/users/7")
 	s.expect("files.test", "GET /users/7 > 200 | saw d/users/7")
-	s.expect("web.test", "GET /a?b > 200 | saw GET /v2/a?b", "GET /?b | X-Say: :status: 403 > 403 | saw GET /index.html?b",
-		"GET /b | X-Say: :status: 500 > 500 | saw GET /v2/b", "POST /a | X-Say: :status: 404 > 404 | saw POST /a")
+	s.expect("web.test", "GET /a?b > 200 | saw GET /v2/a?b", "GET /?b | Say: :status: 403 > 403 | saw GET /index.html?b",
+		"GET /b | Say: :status: 500 > 500 | saw GET /v2/b", "POST /a | Say: :status: 404 > 404 | saw POST /a")
 }
 
 func TestBucketReceivesOnlyObjectReads(t *testing.T) {
@@ -145,7 +145,7 @@ hosts:
 	each := func(want string) {
 		t.Helper()
 		for _, fields := range []string{"A: b", "Cookie: beta=1", "X-Phone: 1", "Cookie: beta=1 | X-Phone: 1", "X-Forwarded-For: 193.99.144.80", "Cookie: user=a", "Cookie: user=b"} {
-			s.expect("a.test", "GET /a | X-Say: xkey: g; Cache-Control: s-maxage=60 | "+fields+" > 200"+want)
+			s.expect("a.test", "GET /a | Say: xkey: g; Cache-Control: s-maxage=60 | "+fields+" > 200"+want)
 		}
 	}
 	each(wantCacheStored)

@@ -58,27 +58,27 @@ const (
 func TestGuideSetsABrowserTTL(t *testing.T) {
 	s := startRuleSite(t, webOrigin+exampleBelow(t, "caching.md", "Set a browser TTL"))
 	s.expect("www.example.com",
-		"GET /assets/a | X-Say: Cache-Control: > 200 | Cache-Control: max-age=300 | Cache-Status: *ttl=86???; stored",
+		"GET /assets/a | Say: Cache-Control: > 200 | Cache-Control: max-age=300 | Cache-Status: *ttl=86???; stored",
 		"GET /assets/a > 200 | Cache-Control: max-age=300"+wantCacheHit,
 		"GET /assets/own-ttl > 200 | Cache-Control: max-age=300 | Cache-Status: *ttl=??; stored",
-		"GET /assets/personal | X-Say: Cache-Control: private > 200 | Cache-Control: *private* | Cache-Status: *detail=private",
+		"GET /assets/personal | Say: Cache-Control: private > 200 | Cache-Control: *private* | Cache-Status: *detail=private",
 		"GET /other > 200 | Cache-Control: max-age=60")
 }
 
 func TestGuideCachesPagesThatSetACookie(t *testing.T) {
-	const page = " | X-Say: Cache-Control: ; Content-Type: text/html; Set-Cookie: session=new"
+	const page = " | Say: Cache-Control: ; Content-Type: text/html; Set-Cookie: session=new"
 	s := startRuleSite(t, webOrigin+exampleBelow(t, "caching.md", "The origin sets a cookie on every page"))
 	s.expect("www.example.com",
 		"GET /blog/a | Cookie: session=ann"+page+" > 200 | !Set-Cookie | unseen cookie | Cache-Status: *stored",
 		"GET /blog/a | Cookie: session=bob > 200 | !Set-Cookie"+wantCacheHit,
-		"GET /blog/php | X-Say: Cache-Control: no-store; Set-Cookie: session=new > 200 | Cache-Status: *detail=no-store",
+		"GET /blog/php | Say: Cache-Control: no-store; Set-Cookie: session=new > 200 | Cache-Status: *detail=no-store",
 		"GET /login"+page+" > 200 | Set-Cookie: session=new")
 }
 
 func TestGuideStoresNoPersonalESIPage(t *testing.T) {
 	s := startRuleSite(t, exampleBelow(t, "migrating.md", "Varnish", `"http://127.0.0.1:6081"`, "WEB"))
 	s.expect("www.example.com",
-		"GET /assets/missing | Cookie: session=ann | X-Say: :status: 404 > 404 | unseen cookie",
+		"GET /assets/missing | Cookie: session=ann | Say: :status: 404 > 404 | unseen cookie",
 		"GET /assets/missing | Cookie: session=bob > 404 | unseen cookie"+wantCacheHit,
 		"GET /page | Cookie: session=ann > 200 | saw cookie: session=ann",
 		"GET /page | Cookie: session=bob > 200 | saw cookie: session=bob")
@@ -171,7 +171,7 @@ func TestGuideBlocksACountry(t *testing.T) {
 func TestGuideShowsAMaintenancePage(t *testing.T) {
 	example := exampleBelow(t, "measures.md", "A maintenance page", "/var/www", "DIR")
 	s := startRuleSite(t, webOrigin+example, "maintenance.html=Back soon")
-	s.expect("www.example.com", "GET / > 200", "GET /busy | X-Say: :status: 503 > 503 | saw Back soon")
+	s.expect("www.example.com", "GET / > 200", "GET /busy | Say: :status: 503 > 503 | saw Back soon")
 	target := measure.Target{Kind: measure.Maintenance, Host: "www.example.com"}
 	if err := s.measures.Put(measure.Measure{Target: target, Expires: time.Now().Add(time.Hour)}, false); err != nil {
 		t.Fatal(err)

@@ -28,16 +28,16 @@ func TestGuideExcludesAPath(t *testing.T) {
 func TestGuideCachesEverything(t *testing.T) {
 	const heading = "Cache everything: override the origin's Cache-Control"
 	startRecipe(t, "caching.md", heading).expect("www.example.com",
-		"GET /blog/a | Cookie: session=ann | X-Say: Cache-Control: no-cache, no-store > 200 | unseen cookie"+wantStored,
+		"GET /blog/a | Cookie: session=ann | Say: Cache-Control: no-cache, no-store > 200 | unseen cookie"+wantStored,
 		"GET /blog/a | Cookie: session=bob > 200 | unseen cookie | Cache-Control: max-age=300"+wantCacheHit,
-		"GET /blog/zero | X-Say: Cache-Control: max-age=0 > 200 | Cache-Status: *ttl=3???; stored",
-		"GET /blog/private | Cookie: session=ann | X-Say: Cache-Control: private > 200 | saw cookie: session=ann",
+		"GET /blog/zero | Say: Cache-Control: max-age=0 > 200 | Cache-Status: *ttl=3???; stored",
+		"GET /blog/private | Cookie: session=ann | Say: Cache-Control: private > 200 | saw cookie: session=ann",
 		"GET /blog/private > 200 | unseen cookie",
-		"GET /blog/cookie | X-Say: Set-Cookie: a=b > 200 | Cache-Status: *detail=set-cookie",
-		"GET /account | X-Say: Cache-Control: no-store > 200 | Cache-Status: *detail=no-store")
+		"GET /blog/cookie | Say: Set-Cookie: a=b > 200 | Cache-Status: *detail=set-cookie",
+		"GET /account | Say: Cache-Control: no-store > 200 | Cache-Status: *detail=no-store")
 
 	startRecipe(t, "caching.md", heading, "[no-store]", "[no-store, private]").expect("www.example.com",
-		"GET /blog/a | Cookie: session=ann | X-Say: Cache-Control: private > 200 | unseen cookie"+wantStored,
+		"GET /blog/a | Cookie: session=ann | Say: Cache-Control: private > 200 | unseen cookie"+wantStored,
 		"GET /blog/a > 200"+wantCacheHit)
 }
 
@@ -61,15 +61,15 @@ func TestGuideSeparatesLanguages(t *testing.T) {
 
 func TestGuideDoesNotCacheErrors(t *testing.T) {
 	startRuleSite(t, webOrigin+wwwHost).expect("www.example.com",
-		"GET /a | X-Say: :status: 500 > 500",
+		"GET /a | Say: :status: 500 > 500",
 		"GET /a > 500"+wantCacheHit,
-		"GET /b | X-Say: :status: 500; Cache-Control: > 500",
+		"GET /b | Say: :status: 500; Cache-Control: > 500",
 		"GET /b > 200")
 
 	startRecipe(t, "caching.md", "Do not cache errors: 404 and 500").expect("www.example.com",
-		"GET /a | X-Say: :status: 500 > 500 | Cache-Control: *no-store*",
+		"GET /a | Say: :status: 500 > 500 | Cache-Control: *no-store*",
 		"GET /a > 200 | Cache-Control: max-age=60",
-		"GET /b | X-Say: :status: 404; Cache-Control: max-age=60, stale-while-revalidate=60 > 404",
+		"GET /b | Say: :status: 404; Cache-Control: max-age=60, stale-while-revalidate=60 > 404",
 		"GET /b > 200")
 }
 
@@ -88,7 +88,7 @@ func TestGuideAddsSecurityHeaders(t *testing.T) {
 	startRecipe(t, "routes.md", "Add security headers").expect("www.example.com",
 		"GET /a > 200 | X-Frame-Options: SAMEORIGIN | X-Content-Type-Options: nosniff | !Strict-Transport-Security",
 		"GET /a"+overHTTPS+" > 200 | Strict-Transport-Security: max-age=86400",
-		"GET /b | X-Say: X-Frame-Options: DENY > 200 | X-Frame-Options: DENY")
+		"GET /b | Say: X-Frame-Options: DENY > 200 | X-Frame-Options: DENY")
 }
 
 func TestGuideSetsTheUploadSizeOfOnePath(t *testing.T) {
@@ -179,9 +179,9 @@ func TestGuideServesASinglePageApp(t *testing.T) {
 func TestGuideShowsCustomErrorPages(t *testing.T) {
 	example := exampleBelow(t, "origins.md", "Custom error pages", "/var/www", "DIR")
 	startRuleSite(t, webOrigin+example, "404.html=Not here", "sorry.html=Sorry").expect("www.example.com",
-		"GET /a | X-Say: :status: 404 > 404 | saw Not here",
-		"GET /b | X-Say: :status: 500 > 500 | saw Sorry",
-		"GET /c | X-Say: :status: 502 > 502 | saw Sorry")
+		"GET /a | Say: :status: 404 > 404 | saw Not here",
+		"GET /b | Say: :status: 500 > 500 | saw Sorry",
+		"GET /c | Say: :status: 502 > 502 | saw Sorry")
 }
 
 func TestGuideSetsTheCacheSize(t *testing.T) {
@@ -192,14 +192,14 @@ func TestGuideSetsTheCacheSize(t *testing.T) {
 func TestGuideCaches404ForAMinute(t *testing.T) {
 	const want = " > 404 | Cache-Control: max-age=60 | Cache-Status: *ttl=??; stored"
 	startRecipe(t, "caching.md", "Cache 404").expect("www.example.com",
-		"GET /week | X-Say: :status: 404; Cache-Control: max-age=604800"+want,
-		"GET /none | X-Say: :status: 404; Cache-Control: "+want,
-		"GET /private | X-Say: :status: 404; Cache-Control: private > 404 | Cache-Control: *private*",
+		"GET /week | Say: :status: 404; Cache-Control: max-age=604800"+want,
+		"GET /none | Say: :status: 404; Cache-Control: "+want,
+		"GET /private | Say: :status: 404; Cache-Control: private > 404 | Cache-Control: *private*",
 		"GET /private > 200")
 }
 
 func TestGuideHasOneEffectInEachHeaderRule(t *testing.T) {
-	const request = " | Cookie: session=ann | X-Say: Server: Apache > 200"
+	const request = " | Cookie: session=ann | Say: Server: Apache > 200"
 	wants := [][]string{
 		{"GET /a" + request + " | !Server | saw cookie: session=ann | unseen x-edge"},
 		{"GET /a" + request + " | Server: Apache | saw cookie: session=ann | saw x-edge: fra"},

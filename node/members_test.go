@@ -6,7 +6,7 @@ import (
 )
 
 // sayPublic lets edge store the response to a request with cookies.
-const sayPublic = " | X-Say: Cache-Control: public, max-age=60"
+const sayPublic = " | Say: Cache-Control: public, max-age=60"
 
 // A change that keeps members out of the cache drops what was fetched with credentials, and nothing else does.
 func TestCorrectionDropsMembersCopies(t *testing.T) {
@@ -58,7 +58,7 @@ hosts:
 	const (
 		login   = " | Authorization: Basic YW5uOnNlY3JldA=="
 		office  = " | X-Forwarded-For: 192.0.2.1"
-		says    = " | X-Say: Cache-Control: public, max-age=60, s-maxage=90; CDN-Cache-Control: max-age=90 > 200"
+		says    = " | Say: Cache-Control: public, max-age=60, s-maxage=90; CDN-Cache-Control: max-age=90 > 200"
 		private = " | Cache-Control: private, max-age=60 | !CDN-Cache-Control"
 		public  = " | Cache-Control: public, max-age=60, s-maxage=90 | CDN-Cache-Control: max-age=90"
 	)
@@ -67,8 +67,8 @@ hosts:
 		"GET /staff/a"+login+says+private+" | Cache-Status: *hit*",
 		"HEAD /staff/a"+login+says+private,
 		"POST /staff/b"+login+says+public,
-		"GET /staff/c"+login+" | X-Say: Cache-Control: no-store > 200 | Cache-Control: no-store",
-		"GET /staff/d"+login+" | X-Say: Cache-Control: > 200 | Cache-Control: private",
+		"GET /staff/c"+login+" | Say: Cache-Control: no-store > 200 | Cache-Control: no-store",
+		"GET /staff/d"+login+" | Say: Cache-Control: > 200 | Cache-Control: private",
 		"GET /staff/lobby"+says+public,
 		"GET /staff/desk"+office+says+private,
 		"GET /pulled"+login+says+" | Cache-Control: private, max-age=60 | CDN-Cache-Control: max-age=5",

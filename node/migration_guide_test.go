@@ -22,13 +22,13 @@ import (
 //	saw LINE       the body, in which the origin echoes its request, has this line
 //	unseen TEXT    no line of the body starts with this text
 //
-// The request header X-Say lists the headers for the origin to send; ":status" sets the status, and ":abort"
+// The request header Say lists the headers for the origin to send; ":status" sets the status, and ":abort"
 // names an origin that closes the connection instead.
 var migrationCases = map[string][]string{
 	"`location /api/ { proxy_pass http://api; }`":   {"GET /api/a > 200 | X-Origin: api", "GET /a > 200 | X-Origin: web"},
 	"`location /admin { auth_basic ...; }`":         {"GET /admin > 401", "GET /admin/users > 401", "GET /a > 200"},
 	"`location /app/ { proxy_pass http://web/; }`":  {"GET /app/a > 200 | saw GET /a"},
-	"`location ~* \\.css$ { expires 1y; }`":         {"GET /a.CSS > 200 | Cache-Control: max-age=31536000", "GET /a > 200 | Cache-Control: max-age=60", "GET /b.css | X-Say: :status: 404 > 404 | Cache-Control: max-age=60"},
+	"`location ~* \\.css$ { expires 1y; }`":         {"GET /a.CSS > 200 | Cache-Control: max-age=31536000", "GET /a > 200 | Cache-Control: max-age=60", "GET /b.css | Say: :status: 404 > 404 | Cache-Control: max-age=60"},
 	"`location ~ /\\. { deny all; }`":               {"GET /.git/config > 403", "GET /a/.env > 403", "GET /%2egit/a > 400", "GET /.well-known/a > 200"},
 	"`location = /ping { return 200 \"pong\"; }`":   {"GET /ping > 200 | !X-Origin | Content-Type: text/plain* | Content-Length: 4", "GET /ping/a > 200 | X-Origin: web"},
 	"`return 301 https://$host$request_uri;`":       {"GET /a?b=1 > 301 | Location: https://*/a?b=1"},
@@ -36,15 +36,15 @@ var migrationCases = map[string][]string{
 	"`rewrite ^/(.*)/$ /$1 permanent;`":             {"GET /a/b/?q=1 > 301 | Location: /a/b?q=1", "GET /a/ > 301 | Location: /a", "GET /a > 200", "GET / > 200", "GET /?q=1 > 200"},
 	"`rewrite ^/p/([0-9]+)$ /page.php?id=$1 last;`": {"GET /p/12 > 200 | saw GET /page.php?id=12", "GET /p/12?a=1 > 200 | saw GET /page.php?id=12&a=1", "GET /p/a > 200 | saw GET /p/a"},
 	"`proxy_cache_valid 200 1h; proxy_cache_valid 404 1m;`": {
-		"GET /a | X-Say: Cache-Control: > 200 | Cache-Status: *ttl=3???;*", "GET /b | X-Say: Cache-Control: ; :status: 404 > 404 | Cache-Status: *ttl=??;*"},
-	"`proxy_ignore_headers Cache-Control;`": {"GET /a | X-Say: Cache-Control: private, no-store > 200", "GET /a > 200 | Cache-Status: *hit*"},
-	"`proxy_ignore_headers Set-Cookie;`":    {"GET /a | X-Say: Set-Cookie: a=b > 200 | !Set-Cookie", "GET /a > 200 | Cache-Status: *hit* | !Set-Cookie"},
+		"GET /a | Say: Cache-Control: > 200 | Cache-Status: *ttl=3???;*", "GET /b | Say: Cache-Control: ; :status: 404 > 404 | Cache-Status: *ttl=??;*"},
+	"`proxy_ignore_headers Cache-Control;`": {"GET /a | Say: Cache-Control: private, no-store > 200", "GET /a > 200 | Cache-Status: *hit*"},
+	"`proxy_ignore_headers Set-Cookie;`":    {"GET /a | Say: Set-Cookie: a=b > 200 | !Set-Cookie", "GET /a > 200 | Cache-Status: *hit* | !Set-Cookie"},
 	"`proxy_cache_bypass $cookie_session; proxy_no_cache $cookie_session;`": {
 		"GET /a > 200", "GET /a > 200 | Cache-Status: *hit*", "GET /a | Cookie: session=1 > 200 | Cache-Status: *fwd=bypass*"},
-	"`proxy_cache_key $host$uri$cookie_lang;`":     {"GET /a?x | Cookie: lang=de > 200 | saw GET /a", "GET /a | Cookie: lang=de; b=1 > 200 | Cache-Status: *hit*", "GET /a > 200 | Cache-Status: *uri-miss*"},
-	"`proxy_cache_use_stale error http_503;`":      {"GET /a | X-Say: Cache-Control: max-age=1; Age: 5 > 200", "GET /a | X-Say: :status: 503 > 200 | Cache-Status: *fwd=stale*"},
+	"`proxy_cache_key $host$uri$cookie_lang;`":     {"GET /a?x | Cookie: lang=de > 200 | saw GET /a", "GET /a | Cookie: lang=de; _ga=1 > 200 | Cache-Status: *hit*", "GET /a > 200 | Cache-Status: *uri-miss*"},
+	"`proxy_cache_use_stale error http_503;`":      {"GET /a | Say: Cache-Control: max-age=1; Age: 5 > 200", "GET /a | Say: :status: 503 > 200 | Cache-Status: *fwd=stale*"},
 	"`add_header X-Cache $upstream_cache_status;`": {"GET /a > 200 | X-Cache: uri-miss", "GET /a > 200 | X-Cache: hit"},
-	"`proxy_hide_header X-Powered-By;`":            {"GET /a | X-Say: X-Powered-By: PHP > 200 | !X-Powered-By"},
+	"`proxy_hide_header X-Powered-By;`":            {"GET /a | Say: X-Powered-By: PHP > 200 | !X-Powered-By"},
 	"`proxy_set_header X-Real-IP $remote_addr;`":   {"GET /a | X-Real-IP: 192.0.2.1 > 200 | saw x-real-ip: 127.0.0.1 | saw x-forwarded-for: 127.0.0.1"},
 	"`set_real_ip_from 127.0.0.1; real_ip_header X-Forwarded-For;`": {
 		"GET /a | X-Forwarded-For: 198.51.100.1, 192.0.2.7 > 200 | saw x-forwarded-for: 192.0.2.7 | saw x-forwarded-proto: http",
@@ -74,22 +74,22 @@ var migrationCases = map[string][]string{
 	"`hash_data(req.http.X-Plan);`":            {"GET /a | X-Plan: gold > 200", "GET /a > 200 | Cache-Status: *uri-miss*", "GET /a | X-Plan: gold > 200 | Cache-Status: *hit*"},
 	"`return (synth(404, \"Gone fishing\"));`": {"GET /gone > 404 | Content-Length: 12"},
 	"`set beresp.ttl = 1h;`":                   {"GET /a > 200 | Cache-Status: *ttl=3???;*"},
-	"`set beresp.uncacheable = true;` by type": {"GET /a | X-Say: Content-Type: text/csv > 200 | Cache-Status: *fwd=*", "GET /b > 200 | Cache-Status: *stored*"},
+	"`set beresp.uncacheable = true;` by type": {"GET /a | Say: Content-Type: text/csv > 200 | Cache-Status: *fwd=*", "GET /b > 200 | Cache-Status: *stored*"},
 	"`set resp.http.Cache-Control = \"max-age=60\";`": {
-		"GET /a | X-Say: Cache-Control: max-age=999; Age: 500 > 200 | Cache-Control: max-age=60 | !Age", "GET /a > 200 | Cache-Status: *hit* | Cache-Control: max-age=60 | !Age"},
-	"`if (!beresp.http.X-Frame-Options) { set … }`": {"GET /a > 200 | X-Frame-Options: DENY", "GET /b | X-Say: X-Frame-Options: SAMEORIGIN > 200 | X-Frame-Options: SAMEORIGIN"},
+		"GET /a | Say: Cache-Control: max-age=999; Age: 500 > 200 | Cache-Control: max-age=60 | !Age", "GET /a > 200 | Cache-Status: *hit* | Cache-Control: max-age=60 | !Age"},
+	"`if (!beresp.http.X-Frame-Options) { set … }`": {"GET /a > 200 | X-Frame-Options: DENY", "GET /b | Say: X-Frame-Options: SAMEORIGIN > 200 | X-Frame-Options: SAMEORIGIN"},
 	"`acl purge { \"127.0.0.1\"; }`, `return (purge);`": {
 		"GET /a > 200", "PURGE /a > 200", "GET /a > 200 | Cache-Status: *stored*",
 		"PURGE /a | X-Forwarded-For: 192.0.2.7 > 403", "PURGE /a | X-Forwarded-For: 192.0.2.7, 127.0.0.1 > 403", "PURGE /a | Via: 1.1 other > 403", "GET /a > 200 | Cache-Status: *hit*"},
 	"`xkey.purge(req.http.xkey)`": {
-		"GET /a | X-Say: xkey: p1 p2 > 200", "GET /b | X-Say: xkey: p2 > 200", "PURGE / | xkey: p1 > 200", "GET /a > 200 | Cache-Status: *stored*", "GET /b > 200 | Cache-Status: *hit*"},
+		"GET /a | Say: xkey: p1 p2 > 200", "GET /b | Say: xkey: p2 > 200", "PURGE / | xkey: p1 > 200", "GET /a > 200 | Cache-Status: *stored*", "GET /b > 200 | Cache-Status: *hit*"},
 	"`if (client.ip ~ office) { … }`": {"GET /a > 200 | X-Origin: web", "GET /a | X-Forwarded-For: 192.0.2.7 > 200 | X-Origin: api"},
 
 	"CloudFront: behaviour with a path pattern":      {"GET /images/a/b.jpg > 200 | X-Origin: api", "GET /images/a.png > 200 | X-Origin: web"},
 	"CloudFront: function that adds `index.html`":    {"GET / > 200 | saw GET /index.html", "GET /a/ > 200 | saw GET /a/index.html", "GET /a > 200 | saw GET /a"},
 	"CloudFront: cache policy without query strings": {"GET /a?b > 200 | saw GET /a", "GET /a?c > 200 | Cache-Status: *hit*"},
 	"Cloudflare: bypass cache on cookie":             {"GET /a | Cookie: wordpress_logged_in_1=x > 200 | Cache-Status: *fwd=bypass*"},
-	"Cloudflare: edge TTL and browser TTL":           {"GET /a | X-Say: Cache-Control: no-store > 200 | Cache-Control: max-age=60 | Cache-Status: *ttl=86???;*"},
+	"Cloudflare: edge TTL and browser TTL":           {"GET /a | Say: Cache-Control: no-store > 200 | Cache-Control: max-age=60 | Cache-Status: *ttl=86???;*"},
 	"Cloudflare: redirect rule by country":           {"GET / > 200", "GET / | X-Forwarded-For: 193.99.144.80 > 302 | Location: /de/"},
 	"Cloudflare: transform rule for a header":        {"GET /a > 200 | unseen x-device:", "GET /a | User-Agent: Mobile Safari > 200 | saw x-device: mobile", "GET /a > 200 | unseen x-device:"},
 	"Fastly: `force_ssl`":                            {"GET /a > 308 | Location: https://*/a", "GET /a | X-Forwarded-For: 192.0.2.7 | X-Forwarded-Proto: https > 200"},
@@ -101,13 +101,13 @@ var migrationCases = map[string][]string{
 	"`try_files $uri $uri.html /index.html;`": {
 		"GET /a > 200 | saw www/a.html", "GET /b/c > 200 | saw www/index.html"},
 	"`error_page 404 /404.html;`": {
-		"GET /a | X-Say: :status: 404 > 404 | saw www/404.html"},
+		"GET /a | Say: :status: 404 > 404 | saw www/404.html"},
 	"`proxy_set_header Host internal;`": {
 		"GET /a > 200 | saw host: internal"},
 	"`proxy_set_header X-Trace $request_id;`": {
 		"GET /a | X-Request-Id: from-the-proxy > 200 | saw x-trace: from-the-proxy"},
 	"`sub_filter /old/ /new/; sub_filter_once off;`": {
-		"GET /old/old/ | X-Say: Content-Type: text/html > 200 | saw GET /new/old/"},
+		"GET /old/old/ | Say: Content-Type: text/html > 200 | saw GET /new/old/"},
 	"`gzip_proxied any;`": {
 		"POST /a | Accept-Encoding: gzip > 200 | Content-Encoding: gzip"},
 	"`auth_basic Staff; auth_basic_user_file htpasswd;`": {
@@ -115,32 +115,32 @@ var migrationCases = map[string][]string{
 	"`satisfy any; allow 192.0.2.7;` with a password": {
 		"GET /a | X-Forwarded-For: 192.0.2.7 > 200", "GET /a > 401", "GET /a" + aliceAuthHeader + " > 200"},
 	"`auth_request /verify;`": {
-		"GET /a | X-Say: Remote-User: ann > 200 | saw remote-user: ann", "GET /a | X-Say: :status: 401 > 401 | saw GET /verify"},
+		"GET /a | Say: Remote-User: ann > 200 | saw remote-user: ann", "GET /a | Say: :status: 401 > 401 | saw GET /verify"},
 	"`secure_link $arg_md5,$arg_expires; secure_link_md5 \"$secure_link_expires$uri secret\";`": {
 		"GET /a.zip?md5=EKqTlqQ_tMyuDETOXdRBIA&expires=4102444800 > 200", "GET /a.zip > 403"},
 	"`return (restart);` to another backend on 404": {
-		"GET /a | X-Say: :status: 404 > 404 | X-Origin: api"},
+		"GET /a | Say: :status: 404 > 404 | X-Origin: api"},
 	"`return (restart);` to learn the user's role": {
-		"GET /a | X-Say: X-Role: a > 200", "GET /a | X-Say: X-Role: b > 200 | saw x-role: b", "GET /a | X-Say: X-Role: a > 200 | Cache-Status: *hit*"},
+		"GET /a | Say: X-Role: a > 200", "GET /a | Say: X-Role: b > 200 | saw x-role: b", "GET /a | Say: X-Role: a > 200 | Cache-Status: *hit*"},
 	"`unset resp.http.Via;`": {
-		"GET /a | X-Say: X-Amz-Id: 1 > 200 | !Via | !Cache-Status | !X-Amz-Id", "GET /a > 200 | !Via | !Cache-Status | !X-Amz-Id"},
+		"GET /a | Say: X-Amz-Id: 1 > 200 | !Via | !Cache-Status | !X-Amz-Id", "GET /a > 200 | !Via | !Cache-Status | !X-Amz-Id"},
 	"CloudFront: origin group": {
-		"GET /a.html | X-Say: :status: 500 > 200 | saw www/a.html"},
+		"GET /a.html | Say: :status: 500 > 200 | saw www/a.html"},
 	"CloudFront: custom error response with status 200": {
-		"GET /a | X-Say: :status: 403 > 200 | saw www/index.html"},
+		"GET /a | Say: :status: 403 > 200 | saw www/index.html"},
 	"CloudFront: origin access control": {
 		"GET /a?b > 200 | saw GET /bucket/a", "GET / > 404"},
 }
 
 // startScriptedOrigin starts an origin that echoes each request in the response body, and sets the
-// response headers listed in X-Say.
+// response headers listed in Say.
 func startScriptedOrigin(t testing.TB, name string) string {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h, status := w.Header(), 200
 		h.Set("X-Origin", name)
 		h.Set("Cache-Control", "max-age=60")
 		h.Set("Content-Type", "text/plain")
-		for line := range strings.SplitSeq(r.Header.Get("X-Say"), ";") {
+		for line := range strings.SplitSeq(r.Header.Get("Say"), ";") {
 			field, value, _ := strings.Cut(strings.TrimPrefix(strings.TrimSpace(line), ":"), ":")
 			switch value = strings.TrimSpace(value); {
 			case field == "status":

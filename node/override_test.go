@@ -29,7 +29,7 @@ func TestMethodOverrideReachesTheOriginWithAPOST(t *testing.T) {
 		"POST /post | X_HTTP_Method_Override: DELETE | X-HTTP-Method: PUT > 200 | unseen x_http",
 		"PUT /post | X-HTTP-Method-Override: DELETE > 200"+lostOverride,
 		"GET /post | X-HTTP-Method-Override: DELETE > 200"+lostOverride,
-		"POST /page | X-HTTP-Method-Override: PUT | X-Say: Content-Location: /page > 200",
+		"POST /page | X-HTTP-Method-Override: PUT | Say: Content-Location: /page > 200",
 		"GET /page > 200 | saw GET /page")
 	for _, example := range []string{"wordpress", "wordpress-remote"} {
 		startRemoteExample(t, example).expect("www.example.com",

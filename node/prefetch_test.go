@@ -33,8 +33,8 @@ type pageSite struct {
 	originRequests atomic.Int64
 }
 
-// startPageSite serves hosts from the origin "pages". A request chooses its response with the headers X-Status and
-// X-Bytes, and with X-Send-NAME for each response header.
+// startPageSite serves hosts from the origin "pages". A request chooses its response with the headers Test-Status and
+// Test-Bytes, and with Send-NAME for each response header.
 func startPageSite(t *testing.T, hosts string) *pageSite {
 	t.Helper()
 	s := new(pageSite)
@@ -43,12 +43,12 @@ func startPageSite(t *testing.T, hosts string) *pageSite {
 		w.Header().Set("Content-Type", "text/html; charset=utf-8")
 		w.Header().Set("Cache-Control", "max-age=600")
 		for name, values := range r.Header {
-			if name, ok := strings.CutPrefix(name, "X-Send-"); ok {
+			if name, ok := strings.CutPrefix(name, "Send-"); ok {
 				w.Header()[name] = values
 			}
 		}
-		status, _ := strconv.Atoi(r.Header.Get("X-Status"))
-		size, _ := strconv.Atoi(r.Header.Get("X-Bytes"))
+		status, _ := strconv.Atoi(r.Header.Get("Test-Status"))
+		size, _ := strconv.Atoi(r.Header.Get("Test-Bytes"))
 		w.WriteHeader(cmp.Or(status, http.StatusOK))
 		_, _ = io.WriteString(w, strings.Repeat("a", cmp.Or(size, 3000)))
 	}))
@@ -115,10 +115,10 @@ func TestOnlyStoredPagesForChromiumNameTheRules(t *testing.T) {
 		"GET /"+chromiumClick+" | Via: 1.1 proxy > 200"+wantNoRules,
 		"GET /"+chromiumClick+" | CDN-Loop: other > 200"+wantNoRules,
 		"GET /"+chromiumClick+" | Save-Data: on > 200"+wantNoRules,
-		"GET /private"+chromiumClick+" | X-Send-Cache-Control: private > 200"+wantNoRules,
-		"GET /text"+chromiumClick+" | X-Send-Content-Type: text/html-sandboxed > 200"+wantNoRules,
-		"GET /gone"+chromiumClick+" | X-Status: 404 > 404"+wantNoRules,
-		"GET /own"+chromiumClick+` | X-Send-Speculation-Rules: "/own.json" > 200 | Speculation-Rules: "/own.json"`,
+		"GET /private"+chromiumClick+" | Send-Cache-Control: private > 200"+wantNoRules,
+		"GET /text"+chromiumClick+" | Send-Content-Type: text/html-sandboxed > 200"+wantNoRules,
+		"GET /gone"+chromiumClick+" | Test-Status: 404 > 404"+wantNoRules,
+		"GET /own"+chromiumClick+` | Send-Speculation-Rules: "/own.json" > 200 | Speculation-Rules: "/own.json"`,
 		"GET /off/a"+chromiumClick+" > 200"+wantNoRules,
 		"GET /blog/a"+chromiumClick+` > 200 | Speculation-Rules: "/.edge/prefetch.json?hover"`)
 	s.expect("plain.test", "GET /"+chromiumClick+" > 200"+wantNoRules, rulesRequest+" > 200 | Content-Type: text/html*")
@@ -143,7 +143,7 @@ func TestTrustedProxyGetsNoPrefetchRules(t *testing.T) {
 	s := startRuleSite(t, `
 origins: {web: {url: WEB}}
 hosts: [{names: [a.test], origin: web, cache: {prefetch: press}}]`)
-	s.expect("a.test", "GET / | X-Say: Content-Type: text/html"+chromiumClick+" > 200"+wantCacheStored+wantNoRules)
+	s.expect("a.test", "GET / | Say: Content-Type: text/html"+chromiumClick+" > 200"+wantCacheStored+wantNoRules)
 }
 
 func TestPrefetchGetsAFreshPageOrNothing(t *testing.T) {
@@ -163,21 +163,24 @@ func TestPrefetchGetsAFreshPageOrNothing(t *testing.T) {
       - {when: {cookies: [member]}, cache: {bypass: true}}
       - {when: {path: [/fixed]}, respond: {type: text/html, text: fixed}}
   - {names: [plain.test], origin: pages}`)
-	const expired = " | X-Send-Age: 700 | X-Send-Cache-Control: max-age=600"
+	const expired = " | Send-Age: 700 | Send-Cache-Control: max-age=600"
 	s.expect("a.test", "GET /page > 200", "GET /off > 200", "GET /saved > 200", "GET /password"+aliceAuthHeader+" > 200",
-		"GET /login > 200", "GET /limit | X-Bytes: 1048576 > 200", "GET /large | X-Bytes: 1048577 > 200",
-		"GET /stale"+expired+` | X-Send-ETag: "1" > 200`+wantCacheStored,
+		"GET /login > 200", "GET /limit | Test-Bytes: 1048576 > 200", "GET /large | Test-Bytes: 1048577 > 200",
+		"GET /stale"+expired+` | Send-ETag: "1" > 200`+wantCacheStored,
 		"GET /revalidating"+expired+", stale-while-revalidate=9000 > 200"+wantCacheStored,
-		"GET /moved | X-Status: 301 | X-Send-Location: /page > 301", "GET /gone | X-Status: 404 > 404",
-		"GET /text | X-Send-Content-Type: text/plain > 200", "GET /private | X-Send-Cache-Control: private > 200",
-		"GET /file | X-Send-Content-Disposition: attachment > 200", "GET /inline | X-Send-Content-Disposition: Inline > 200",
-		"GET /languages | X-Send-Vary: X-Language | X-Language: de > 200")
+		"GET /moved | Test-Status: 301 | Send-Location: /page > 301", "GET /gone | Test-Status: 404 > 404",
+		"GET /text | Send-Content-Type: text/plain > 200", "GET /private | Send-Cache-Control: private > 200",
+		"GET /file | Send-Content-Disposition: attachment > 200", "GET /inline | Send-Content-Disposition: Inline > 200",
+		"GET /languages | Send-Vary: X-Language | X-Language: de > 200")
 	s.expect("plain.test", "GET /page > 200")
 
 	served := []string{"/page", "/limit", "/inline", "/languages | X-Language: de", "/page | Accept-Encoding: gzip", "/page | Cache-Control: no-cache"}
 	for _, request := range served {
 		s.expectWithoutOrigin("a.test", "GET "+request+edgesPrefetch+" > 200"+wantCacheHit)
 	}
+	// The browser's HTTP cache must not keep a prefetched page beyond a login.
+	s.expect("a.test", "GET /page"+edgesPrefetch+" > 200 | Cache-Control: max-age=600, no-cache",
+		"GET /page > 200 | Cache-Control: max-age=600")
 	refused := []string{
 		"GET /logout", "GET /stale", "GET /revalidating", "GET /moved", "GET /gone", "GET /text", "GET /private", "GET /file",
 		"GET /saved", "GET /large", "GET /languages | X-Language: en", "GET /page | Cookie: member=1", "GET /away", "GET /fixed",
@@ -244,16 +247,16 @@ func TestChangesMakeChromiumForgetItsPrefetches(t *testing.T) {
 	const chromium = ` | Sec-CH-UA: "Chromium"`
 	s.expect("a.test",
 		"POST /login"+chromium+" > 200"+wantClearing,
-		"DELETE /cart"+chromium+" | X-Status: 500 > 500"+wantClearing,
+		"DELETE /cart"+chromium+" | Test-Status: 500 > 500"+wantClearing,
 		"POST /closed"+chromium+" > 405"+wantClearing,
 		"POST /login | User-Agent: Mozilla/5.0 Chrome/156.0.0.0 Safari/537.36 > 200"+wantClearing,
-		"GET /login"+chromium+" | X-Send-Set-Cookie: member=1 > 200"+wantClearing,
+		"GET /login"+chromium+" | Send-Set-Cookie: member=1 > 200"+wantClearing,
 		"GET /greeting"+chromium+" > 200"+wantCacheStored+wantClearing,
 		"GET /greeting"+chromium+" > 200"+wantCacheHit+wantClearing,
 		"GET /language"+chromium+" > 200"+wantClearing,
 		"GET /members"+chromium+" | Cookie: user=a | X-Renew: user=a > 200"+wantClearing,
 		"GET /members"+chromium+" | X-Renew: state=1 > 302"+wantClearing,
-		"POST /logout"+chromium+` | X-Send-Clear-Site-Data: "cookies" > 200 | Clear-Site-Data: "cookies", "prefetchCache"`,
+		"POST /logout"+chromium+` | Send-Clear-Site-Data: "cookies" > 200 | Clear-Site-Data: "cookies", "prefetchCache"`,
 		"GET /page"+chromium+" > 200 | !Clear-Site-Data",
 		"POST /login | User-Agent: Mozilla/5.0 Firefox/140.0 > 200 | !Clear-Site-Data")
 	s.expect("plain.test", "POST /login"+chromium+" > 200 | !Clear-Site-Data")
@@ -282,8 +285,8 @@ func TestExplainSaysWhyAPageHasNoRules(t *testing.T) {
 	s := startPageSite(t, `
   - {names: [a.test], origin: pages, cache: {prefetch: press}, routes: [{path: /off, cache: {prefetch: off}}]}
   - {names: [worker.test], origin: pages, cache: {prefetch: press}}`)
-	s.expect("a.test", "GET / > 200", "GET /text | X-Send-Content-Type: text/plain > 200",
-		`GET /own | X-Send-Speculation-Rules: "/own.json" > 200`)
+	s.expect("a.test", "GET / > 200", "GET /text | Send-Content-Type: text/plain > 200",
+		`GET /own | Send-Speculation-Rules: "/own.json" > 200`)
 	s.expect("worker.test", "GET /sw.js | Service-Worker: script > 200")
 	for _, tt := range []struct{ url, header, want string }{
 		{"a.test/", "Accept: */*", "prefetches this page's links on press"},

@@ -128,7 +128,7 @@ hosts:
 
 func TestPurgeReachesOnlyPermittedHosts(t *testing.T) {
 	s := startRuleSite(t, purgeScopeSites)
-	const get = "GET /blog/a | X-Say: xkey: p1 > 200"
+	const get = "GET /blog/a | Say: xkey: p1 > 200"
 	for _, c := range []struct{ host, request, purged string }{
 		{"shop.test", "PURGE / | xkey: p1 > 200", "shop.test outlet.test"},
 		{"shop.test", "PURGE / | xkey: " + manyTags(600) + " p1 | Idempotency-Key: 1 > 200", "shop.test outlet.test"},
@@ -181,7 +181,7 @@ func TestPurgeToAnAddressWithWildcards(t *testing.T) {
 	site := func(host string) *ruleSite {
 		return startRuleSite(t, "origins: {web: {url: WEB}}\nhosts: [{origin: web, purge_from: [127.0.0.1], "+host+"}]")
 	}
-	const get = "GET /a | X-Say: Cache-Tag: p1 > 200 | Cache-Status: *stored*"
+	const get = "GET /a | Say: Cache-Tag: p1 > 200 | Cache-Status: *stored*"
 	s := site(`names: ["*"]`)
 	s.expect("127.0.0.1", get, "PURGE /a > 200", get, "PURGE / | Cache-Tag: p1 > 400", "PURGE /.* > 400")
 	s.expect("www.a.test", get, "PURGE / | Cache-Tag: p1 > 200", get)

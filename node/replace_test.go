@@ -18,7 +18,7 @@ hosts:
 		"GET /a.html"+replaced, "GET /a.html"+replaced+wantCacheHit,
 		"GET /a.html | Range: bytes=7- > 206 | saw a.test/ y", "GET /a.html | Cookie: pass=1 | Range: bytes=2-4"+replaced,
 		"HEAD /a.html | Cookie: pass=1 > 200 | !Content-Length", "GET /a.html | Cookie: raw=1 > 200 | saw https://old/ https://old/x",
-		"GET /a.txt | Range: bytes=8- > 206 | saw old/", "POST /b | X-Say: Content-Type: text/html > 200 | saw sent /b",
-		"GET /POST | X-Say: Content-Type: text/html > 200 | saw GET /sent", "GET /POST > 200 | saw GET /sent"+wantCacheHit)
+		"GET /a.txt | Range: bytes=8- > 206 | saw old/", "POST /b | Say: Content-Type: text/html > 200 | saw sent /b",
+		"GET /POST | Say: Content-Type: text/html > 200 | saw GET /sent", "GET /POST > 200 | saw GET /sent"+wantCacheHit)
 	s.expect("b.test", "GET /a.html > 200 | saw http://b.test/ y", "GET /shared.html > 200 | saw http://a.test")
 }

@@ -63,7 +63,7 @@ func forEachHitCase(t testing.TB, do func(name string, hit func())) {
 		{"referer", "none", page, "referer", "https://signed/a?sig=1&b"},
 		{"page", "signed", "/a.zip?expires=4102444800&sig=EKqTlqQ_tMyuDETOXdRBIA", "cookie", cookies},
 	} {
-		s.expect(c.host, "GET "+c.target+" | X-Say: Cache-Control: s-maxage=9999; Content-Type: text/html | "+c.field+": "+c.value+" > 200")
+		s.expect(c.host, "GET "+c.target+" | Say: Cache-Control: s-maxage=9999; Content-Type: text/html | "+c.field+": "+c.value+" > 200")
 		request := []message.Field{
 			{Name: "user-agent", Value: "Mozilla/5.0 (X11; Linux x86_64; rv:128.0) Gecko/20100101 Firefox/128.0"},
 			{Name: "accept", Value: "*/*"}, {Name: "accept-language", Value: "en"}, {Name: c.field, Value: c.value},

@@ -72,7 +72,7 @@ func (e *simEndpoint) renderInbox(r *http.Request, h http.Header) (status int, b
 		return status, nil
 	}
 	h.Set("Cache-Control", "private")
-	h.Set("X-For", r.Header.Get("X-Request"))
+	h.Set("X-For", r.Header.Get("Test-Request"))
 	return 0, []byte("no mail")
 }
 

@@ -50,7 +50,7 @@ func TestPurgeOfAHomePageNeedsNoSlash(t *testing.T) {
 	t.Cleanup(http.DefaultClient.CloseIdleConnections)
 	operator := newAdminClient(t, s.node, s.dir+"/data")
 	for typed, target := range map[string]string{"a.test": "/", "A.test?p=1": "/?p=1", "a.test/my file.pdf": "/my%20file.pdf"} {
-		request := "GET " + target + " | X-Say: Cache-Control: max-age=600 > 200 | Cache-Status: "
+		request := "GET " + target + " | Say: Cache-Control: max-age=600 > 200 | Cache-Status: "
 		s.expect("a.test", request+"*", request+"*hit*")
 		operator.call("POST", "/v1/purges", `{"urls": "`+typed+`"}`, "", http.StatusAccepted, new(any))
 		s.expect("a.test", request+"*fwd=*")
@@ -61,7 +61,7 @@ func TestPurgeOfAHomePageNeedsNoSlash(t *testing.T) {
 func TestPurgeReachesAHostThatWasRemoved(t *testing.T) {
 	s := startRuleSite(t, namedSites)
 	t.Cleanup(http.DefaultClient.CloseIdleConnections)
-	const request = "GET /a | X-Say: Cache-Control: max-age=600 > 200 | Cache-Status: "
+	const request = "GET /a | Say: Cache-Control: max-age=600 > 200 | Cache-Status: "
 	s.expect("b.test", request+"*stored*", request+"*hit*")
 	s.edit("[b.test]", "[c.test]")
 	newAdminClient(t, s.node, s.dir+"/data").call("POST", "/v1/purges", `{"hosts": ["b.test"]}`, "", http.StatusAccepted, new(any))

@@ -80,15 +80,15 @@ func (tt *tenantTrial) ownPath() string {
 }
 
 func (tt *tenantTrial) sendTraffic() {
-	const cacheable = " | X-Say: Cache-Control: max-age=600"
+	const cacheable = " | Say: Cache-Control: max-age=600"
 	for i := range 60 {
 		foreign := tt.pick("/common", "/foreign") + " | X-Forwarded-For: 198.51.100.7 | X-Request-Id: foreign-id"
-		tt.send(tt.foreignHost(), "GET "+foreign+cacheable+" | X-Say: Cache-Tag: foreign-tag")
+		tt.send(tt.foreignHost(), "GET "+foreign+cacheable+" | Say: Cache-Tag: foreign-tag")
 		if i%2 == 0 {
 			tt.send(tt.ownHost(), "GET "+tt.ownPath()+" | X-Forwarded-For: 192.0.2.7"+cacheable)
 		}
 	}
-	tt.send("own.test", "GET /ask/refused | X-Forwarded-For: 192.0.2.7 | X-Say: :status: 403")
+	tt.send("own.test", "GET /ask/refused | X-Forwarded-For: 192.0.2.7 | Say: :status: 403")
 	var purge struct{ ID string }
 	body := `{"urls": ["http://foreign0.test/foreign", "http://foreign.shared.test/own", "http://own.test/own"]}`
 	tt.operator.call("POST", "/v1/purges", body, "", http.StatusAccepted, &purge)

@@ -23,6 +23,7 @@ var memberCredentials = map[string]string{
 	"Authorization": "Bearer " + memberSecret,
 	"Cookie":        "session=" + memberSecret,
 	"X-Api-Key":     memberSecret,
+	"X-Customer-Id": memberSecret,
 }
 
 // frameworkCacheControl has what applications send unless their developers think about caching.
@@ -37,15 +38,17 @@ var frameworkCacheControl = map[string]string{
 // The body is a GraphQL result, so that it suits every route.
 func serveMembers(w http.ResponseWriter, r *http.Request) {
 	visitor := "a guest"
-	if strings.Contains(r.Header.Get("Authorization")+r.Header.Get("Cookie")+r.Header.Get("X-Api-Key"), memberSecret) {
-		visitor = memberSecret
+	for name := range memberCredentials {
+		if strings.Contains(r.Header.Get(name), memberSecret) {
+			visitor = memberSecret
+		}
 	}
-	if control := frameworkCacheControl[r.Header.Get("X-Framework")]; control != "" {
+	if control := frameworkCacheControl[r.Header.Get("Test-Framework")]; control != "" {
 		w.Header().Set("Cache-Control", control)
 	}
-	w.Header().Set("Content-Type", r.Header.Get("X-Type"))
+	w.Header().Set("Content-Type", r.Header.Get("Test-Type"))
 	w.Header().Set("Last-Modified", "Mon, 05 Jan 2015 10:00:00 GMT")
-	status, _ := strconv.Atoi(r.Header.Get("X-Status"))
+	status, _ := strconv.Atoi(r.Header.Get("Test-Status"))
 	w.WriteHeader(cmp.Or(status, http.StatusOK))
 	fmt.Fprintf(w, `{"data": {"me": %q}}`, visitor)
 }
@@ -145,9 +148,9 @@ func (v *memberVisits) visit(p memberProbe, header http.Header) string {
 	if err != nil {
 		v.t.Fatal(err)
 	}
-	header.Set("X-Framework", p.framework)
-	header.Set("X-Status", p.status)
-	header.Set("X-Type", p.mediaType)
+	header.Set("Test-Framework", p.framework)
+	header.Set("Test-Status", p.status)
+	header.Set("Test-Type", p.mediaType)
 	r.Header = header
 	r.Host = fmt.Sprintf("visit%d.%s", v.names, p.domain)
 	resp, err := v.client.RoundTrip(r)

@@ -13,7 +13,7 @@ hosts:
       - {when: {cookies: [lang]}, request: {set: {Accept-Language: "{cookie.lang}"}}}
       - {when: {path: [/nearest]}, rewrite: {to: "/stores?country={country}"}}
       - {when: {path: [/choose]}, response: {add: {Set-Cookie: "lang={query.lang}"}}}`)
-	const public = " | X-Say: Cache-Control: public, max-age=600"
+	const public = " | Say: Cache-Control: public, max-age=600"
 	s.expect("a.test",
 		"GET /find?term=a%26b&x=1 > 308 | Location: /search?q=a%26b",
 		"GET /a | Cookie: lang=de"+public+" > 200 | saw accept-language: de",
@@ -34,7 +34,7 @@ func TestOtherSpellingOfASentParameterIsNotStored(t *testing.T) {
 	s := startRuleSite(t, `origins: {web: {url: WEB}}
 hosts: [{names: [a.test], origin: web, request: {set: {X-Lang: "{query.lang}"}}}]`)
 	s.expect("a.test",
-		"POST /b?lang=%64e | X-Say: Content-Location: /b?lang=de > 200 | saw x-lang: %64e",
+		"POST /b?lang=%64e | Say: Content-Location: /b?lang=de > 200 | saw x-lang: %64e",
 		"GET /b?lang=de > 200 | saw x-lang: de",
 		"GET /c?lang=%64e > 200 | saw x-lang: de",
 		"GET /c?lang=de > 200 | saw x-lang: de | Cache-Status: *hit*")
@@ -46,11 +46,11 @@ hosts:
   - {names: [path.test], origin: web, request: {set: {X-Path: "{path}"}}}
   - {names: [query.test], origin: web, request: {set: {X-Query: "{query}"}}, cache: {key: {query: {sort: true}}}}`)
 	s.expect("path.test",
-		"POST /%62 | X-Say: Content-Location: /b > 200 | saw x-path: /%62",
+		"POST /%62 | Say: Content-Location: /b > 200 | saw x-path: /%62",
 		"GET /b > 200 | saw x-path: /b")
 	s.expect("query.test",
-		"POST /a?l=%64e | X-Say: Content-Location: /a?l=de > 200 | saw x-query: l=%64e",
+		"POST /a?l=%64e | Say: Content-Location: /a?l=de > 200 | saw x-query: l=%64e",
 		"GET /a?l=de > 200 | saw x-query: l=de",
-		"POST /b?y=1&x=1 | X-Say: Content-Location: /b?y=1&x=1 > 200 | saw x-query: y=1&x=1",
+		"POST /b?y=1&x=1 | Say: Content-Location: /b?y=1&x=1 > 200 | saw x-query: y=1&x=1",
 		"GET /b?x=1&y=1 > 200 | saw x-query: x=1&y=1")
 }

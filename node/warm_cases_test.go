@@ -20,9 +20,9 @@ type warmCase struct {
 }
 
 const (
-	sayNoTTL     = " | X-Say: Cache-Control:"
-	sayMissing   = " | X-Say: status: 404"
-	wantsGzip    = "GET /page | Accept-Encoding: gzip | X-Pad: aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"
+	sayNoTTL     = " | Say: Cache-Control:"
+	sayMissing   = " | Say: status: 404"
+	wantsGzip    = "GET /page | Accept-Encoding: gzip | Pad: aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"
 	hourTTL      = "freshness: [{lifetime: 1h}]"
 	serverOrigin = `url: "WEB"`
 	fileOrigin   = "directory: FILES, cache_control: max-age=3600"
@@ -49,8 +49,8 @@ var warmCases = []warmCase{
 	{key: "host.response.set", after: "response: {set: {X-New: 1}}"},
 	{key: "host.request.set", after: "request: {set: {X-New: 1}}", effect: awaitsPurge},
 	{
-		key: "host.request.remove", after: "request: {remove: [X-Theme]}",
-		effect: awaitsPurge, stored: "GET /page | X-Theme: dark",
+		key: "host.request.remove", after: "request: {remove: [Theme]}",
+		effect: awaitsPurge, stored: "GET /page | Theme: dark",
 	},
 	{key: "host.rewrite.add_prefix", after: "rewrite: {add_prefix: /v2}", effect: awaitsPurge},
 	{key: "host.replace.texts", after: "replace: {texts: {page: leaf}, types: [text/plain]}", effect: awaitsPurge},
@@ -84,20 +84,20 @@ var warmCases = []warmCase{
 	{key: "host.cache.stale_while_revalidate", after: "cache: {stale_while_revalidate: 1h}", effect: awaitsPurge},
 	{
 		key: "host.cache.groups", after: "cache: {groups: [xkey]}",
-		effect: awaitsPurge, request: "GET /page | X-Say: xkey: news",
+		effect: awaitsPurge, request: "GET /page | Say: xkey: news",
 	},
 	{key: "host.cache.no_store_headers", after: "cache: {no_store_headers: [X-Origin]}", effect: awaitsPurge},
 	{
 		key: "host.cache.strip_set_cookie", before: "cache: {strip_set_cookie: true}", effect: awaitsPurge,
-		request: "GET /page | X-Say: Set-Cookie: a=1",
+		request: "GET /page | Say: Set-Cookie: a=1",
 	},
 	{
 		key: "host.cache.targets", after: "cache: {targets: [X-Control]}",
-		effect: awaitsPurge, request: "GET /page | X-Say: X-Control: no-store",
+		effect: awaitsPurge, request: "GET /page | Say: X-Control: no-store",
 	},
 	{
 		key: "host.cache.vary", after: "cache: {vary: {Accept-Language: [de]}}", effect: refetches,
-		request: "GET /page | Accept-Language: de-CH | X-Say: Vary: Accept-Language",
+		request: "GET /page | Accept-Language: de-CH | Say: Vary: Accept-Language",
 	},
 	{
 		key: "host.cache.freshness.lifetime", effect: awaitsPurge, request: "GET /page" + sayNoTTL,
@@ -106,7 +106,7 @@ var warmCases = []warmCase{
 	{key: "host.cache.freshness.max", effect: awaitsPurge, after: "cache: {freshness: [{max: 10s}]}"},
 	{
 		key: "host.cache.freshness.ignore", before: "cache: {freshness: [{ignore: [private]}]}", effect: awaitsPurge,
-		request: "GET /page | X-Say: Cache-Control: private, max-age=3600",
+		request: "GET /page | Say: Cache-Control: private, max-age=3600",
 	},
 	{
 		key: "host.cache.key.only", after: "cache: {key: {only: true}}",
@@ -117,12 +117,12 @@ var warmCases = []warmCase{
 		effect: refetches, stored: "GET /page | Cookie: s=ann" + sayPublic,
 	},
 	{
-		key: "host.cache.key.headers", after: "cache: {key: {headers: [X-Theme]}}",
-		effect: refetches, stored: "GET /page | X-Theme: dark",
+		key: "host.cache.key.headers", after: "cache: {key: {headers: [Theme]}}",
+		effect: refetches, stored: "GET /page | Theme: dark",
 	},
 	{
 		key: "host.cache.key.host", after: "cache: {key: {host: false}}",
-		effect: refetches, stored: "GET /page | X-Theme: dark",
+		effect: refetches, stored: "GET /page | Theme: dark",
 	},
 	{
 		key: "host.cache.key.query.deny", after: "cache: {key: {query: {deny: [a]}}}",
@@ -142,7 +142,7 @@ var warmCases = []warmCase{
 		effect: awaitsPurge, request: wantsGzip,
 	},
 	{
-		key: "host.cache.compress.passing", request: wantsGzip + " | X-Say: Cache-Control: no-store",
+		key: "host.cache.compress.passing", request: wantsGzip + " | Say: Cache-Control: no-store",
 		before: "cache: {compress: {min_bytes: 1}}", after: "cache: {compress: {min_bytes: 1, passing: true}}",
 	},
 	{key: "host.cache.images.formats", after: "cache: {images: {formats: [webp]}}", effect: isNotObserved},
@@ -179,7 +179,7 @@ var warmCases = []warmCase{
 	{key: "origin.host", before: serverOrigin, after: serverOrigin + ", host: inner.test", effect: awaitsPurge},
 	{key: "origin.host_from", before: serverOrigin, after: serverOrigin + ", host_from: url", effect: awaitsPurge},
 	{
-		key: "origin.locations", effect: awaitsPurge, request: "GET /page | X-Say: status: 301;Location: http://inner.test/new",
+		key: "origin.locations", effect: awaitsPurge, request: "GET /page | Say: status: 301;Location: http://inner.test/new",
 		before: serverOrigin + ", host: inner.test", after: serverOrigin + ", host: inner.test, locations: true",
 	},
 	{key: "origin.try", before: serverOrigin, after: serverOrigin + `, try: ["{path}.html"]`, effect: awaitsPurge},

@@ -57,8 +57,8 @@ func startWarmOrigins(t *testing.T) func(string) string {
 
 // warmRequest gives a request's response a TTL that outlasts the test, unless the request scripts another.
 func warmRequest(request string) string {
-	request, script, _ := strings.Cut(cmp.Or(request, "GET /page"), " | X-Say: ")
-	return request + " | X-Say: Cache-Control: max-age=3600;" + script
+	request, script, _ := strings.Cut(cmp.Or(request, "GET /page"), " | Say: ")
+	return request + " | Say: Cache-Control: max-age=3600;" + script
 }
 
 // unstableLines matches what differs between any two requests, in a response header or in the origin's echo.

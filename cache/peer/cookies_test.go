@@ -103,9 +103,10 @@ func TestOwnerStoresOnlyTheGuestsPage(t *testing.T) {
 	requester.expectBody("page for a=ann", "Cookie: a=ann")
 	requester.expectBody("page for a=bob", "Cookie: a=bob")
 	eventually(t, "a guest fetch", func() bool { return len(s.originFetches()) == 3 })
-	requester.expectBody("page for      ", "Cookie: a=eve")
+	requester.expectBody("page for      ", "Cookie: _ga=eve")
 	owner.expectBody("page for      ")
 	s.expectFetches(3)
+	requester.expectBody("page for a=eve", "Cookie: a=eve")
 }
 
 // The node that is changed later must not bring back what the other has dropped.

@@ -53,7 +53,7 @@ hosts[].upgrade:
 hosts[].response:
   to: Hide the server's software
   write: {response: {remove: [Server, X-Powered-By, Via]}}
-  shows: ["GET / | X-Say: Server: Apache; X-Powered-By: PHP > 200 | !Server | !X-Powered-By | !Via"]
+  shows: ["GET / | Say: Server: Apache; X-Powered-By: PHP > 200 | !Server | !X-Powered-By | !Via"]
 
 hosts[].hsts.max_age:
   to: Make browsers use only HTTPS for a year
@@ -140,15 +140,15 @@ hosts[].access.signed.cloudfront_keys:
 hosts[].access.ask.origin:
   to: Let a login service decide on each request, like `auth_request`
   write: {access: {ask: {origin: other}}}
-  shows: ["GET /a > 200 | X-Origin: web", "GET /a | X-Say: :status: 401 > 401 | X-Origin: other"]
+  shows: ["GET /a > 200 | X-Origin: web", "GET /a | Say: :status: 401 > 401 | X-Origin: other"]
 hosts[].access.ask.path:
   to: Ask the login service at `/verify`
   write: {access: {ask: {origin: other, path: /verify}}}
-  shows: ["GET /a | X-Say: :status: 401 > 401 | saw GET /verify"]
+  shows: ["GET /a | Say: :status: 401 > 401 | saw GET /verify"]
 hosts[].access.ask.copy:
   to: Tell the application who has logged in
   write: {access: {ask: {origin: other, copy: [Remote-User]}}}
-  shows: ["GET /a | X-Say: Remote-User: ann > 200 | saw remote-user: ann"]
+  shows: ["GET /a | Say: Remote-User: ann > 200 | saw remote-user: ann"]
 
 hosts[].grpc_web.allow:
   to: Let a web app on another name call your gRPC server
@@ -180,11 +180,11 @@ hosts[].cache.share:
 hosts[].cache.stale_while_revalidate:
   to: Serve an expired page for a minute while edge refreshes it
   write: {cache: {stale_while_revalidate: 1m}}
-  shows: ["GET / | X-Say: Cache-Control: max-age=1; Age: 2 > 200", "GET / > 200 | Cache-Status: *hit; ttl=-*"]
+  shows: ["GET / | Say: Cache-Control: max-age=1; Age: 2 > 200", "GET / > 200 | Cache-Status: *hit; ttl=-*"]
 hosts[].cache.stale_if_error:
   to: Serve expired pages for a day while the origin is down
   write: {cache: {stale_if_error: 24h}}
-  shows: ["GET / | X-Say: Cache-Control: max-age=1; Age: 2 > 200", "GET / | X-Say: :status: 500 > 200"]
+  shows: ["GET / | Say: Cache-Control: max-age=1; Age: 2 > 200", "GET / | Say: :status: 500 > 200"]
 hosts[].cache.max_bytes:
   to: Cache files of up to 5 GiB from an origin without range requests
   write: {cache: {max_bytes: 5GiB}}
@@ -197,21 +197,21 @@ hosts[].cache.strip_set_cookie:
   to: Cache files although the origin sets a cookie with each
   write: {routes: [{path: /assets/*, cache: {strip_set_cookie: true}}]}
   warning: A login on this path would fail.
-  shows: ["GET /assets/a | X-Say: Set-Cookie: a=b > 200 | !Set-Cookie", "GET /assets/a > 200 | Cache-Status: *hit*"]
+  shows: ["GET /assets/a | Say: Set-Cookie: a=b > 200 | !Set-Cookie", "GET /assets/a > 200 | Cache-Status: *hit*"]
 hosts[].cache.no_store_headers:
   to: Never cache a response that the application marks with a header
   write: {cache: {no_store_headers: [X-Logged-In]}}
-  shows: ["GET / | X-Say: X-Logged-In: 1 > 200", "GET / > 200 | Cache-Status: *fwd=*"]
+  shows: ["GET / | Say: X-Logged-In: 1 > 200", "GET / > 200 | Cache-Status: *fwd=*"]
 hosts[].cache.targets:
   to: Ignore the TTLs that the origin sends for another CDN
   write: {cache: {targets: []}}
   warning: If only such a header says `no-store` or `private`, edge may now share that page.
-  shows: ["GET / | X-Say: CDN-Cache-Control: max-age=9000 > 200 | Cache-Status: *ttl=??; stored"]
+  shows: ["GET / | Say: CDN-Cache-Control: max-age=9000 > 200 | Cache-Status: *ttl=??; stored"]
 hosts[].cache.vary:
   to: "Keep one copy for each language, if the origin sends `Vary: Accept-Language`"
   write: {cache: {vary: {Accept-Language: [en, de]}}}
   shows:
-    - "GET / | Accept-Language: de-AT,de;q=0.9 | X-Say: Vary: Accept-Language > 200 | saw accept-language: de"
+    - "GET / | Accept-Language: de-AT,de;q=0.9 | Say: Vary: Accept-Language > 200 | saw accept-language: de"
     - "GET / | Accept-Language: de-CH > 200 | Cache-Status: *hit*"
 hosts[].cache.groups:
   to: Purge by the cache tags in Varnish's `xkey` header
@@ -265,24 +265,24 @@ hosts[].cache.freshness[].status:
   to: Cache permanent redirects for an hour, if they have no TTL
   write: {cache: {freshness: [{status: [301, 308], lifetime: 1h}]}}
   warning: If the origin redirects only guests in this way, members whom edge does not recognise get that redirect too.
-  shows: ["GET / | X-Say: :status: 301; Location: /a; Cache-Control: > 301 | Cache-Status: *ttl=3???; stored"]
+  shows: ["GET / | Say: :status: 301; Location: /a; Cache-Control: > 301 | Cache-Status: *ttl=3???; stored"]
 hosts[].cache.freshness[].types:
   to: Cache style sheets and fonts for a day, if they have no TTL
   write: {cache: {freshness: [{types: [text/css, "font/*"], lifetime: 24h}]}}
   shows:
-    - "GET /a | X-Say: Cache-Control: ; Content-Type: font/woff2 > 200 | Cache-Status: *ttl=86???; stored"
-    - "GET /b | X-Say: Cache-Control: ; Content-Type: text/html > 200 | Cache-Status: *no-freshness"
+    - "GET /a | Say: Cache-Control: ; Content-Type: font/woff2 > 200 | Cache-Status: *ttl=86???; stored"
+    - "GET /b | Say: Cache-Control: ; Content-Type: text/html > 200 | Cache-Status: *no-freshness"
 hosts[].cache.freshness[].lifetime:
   to: Cache a folder for an hour, unless the origin sets a TTL
   write: {routes: [{path: /assets/*, cache: {freshness: [{lifetime: 1h}]}}]}
   shows:
-    - "GET /assets/a | X-Say: Cache-Control: > 200 | Cache-Status: *ttl=3???; stored"
+    - "GET /assets/a | Say: Cache-Control: > 200 | Cache-Status: *ttl=3???; stored"
     - "GET /assets/b > 200 | Cache-Status: *ttl=??; stored"
 hosts[].cache.freshness[].max:
   to: Ask the origin again after a day at the latest
   write: {cache: {freshness: [{max: 24h}]}}
   shows:
-    - "GET /a | X-Say: Cache-Control: max-age=31536000 > 200 | Cache-Status: *ttl=86???; stored"
+    - "GET /a | Say: Cache-Control: max-age=31536000 > 200 | Cache-Status: *ttl=86???; stored"
     - "GET /b > 200 | Cache-Status: *ttl=??; stored"
 hosts[].cache.freshness[].force:
   to: Cache a folder for a day, whatever TTL the origin sets
@@ -292,7 +292,7 @@ hosts[].cache.freshness[].ignore:
   to: Cache a folder although the origin says `private`
   write: {routes: [{path: /assets/*, cache: {freshness: [{ignore: [private]}]}}]}
   warning: Everybody gets a guest's copy, even of a page that the origin has marked as personal.
-  shows: ["GET /assets/a | X-Say: Cache-Control: private, max-age=60 > 200", "GET /assets/a > 200 | Cache-Status: *hit*"]
+  shows: ["GET /assets/a | Say: Cache-Control: private, max-age=60 > 200", "GET /assets/a > 200 | Cache-Status: *hit*"]
 hosts[].cache.freshness[].cache_control:
   to: Let browsers keep a folder's files for a year
   write: {routes: [{path: /assets/*, cache: {freshness: [{cache_control: max-age=31536000}]}}]}
@@ -302,22 +302,22 @@ hosts[].cache.freshness[].cache_control:
 hosts[].cache.compress.codings:
   to: Turn off compression
   write: {cache: {compress: {codings: []}}}
-  shows: ["GET / | Accept-Encoding: gzip | X-Long: LONG > 200 | !Content-Encoding"]
+  shows: ["GET / | Accept-Encoding: gzip | Test-Long: LONG > 200 | !Content-Encoding"]
 hosts[].cache.compress.types:
   to: Compress only HTML and JSON
   write: {cache: {compress: {types: [text/html, application/json]}}}
   shows:
-    - "GET /a | Accept-Encoding: gzip | X-Long: LONG > 200 | !Content-Encoding"
-    - "GET /b | Accept-Encoding: gzip | X-Long: LONG | X-Say: Content-Type: text/html > 200 | Content-Encoding: gzip"
+    - "GET /a | Accept-Encoding: gzip | Test-Long: LONG > 200 | !Content-Encoding"
+    - "GET /b | Accept-Encoding: gzip | Test-Long: LONG | Say: Content-Type: text/html > 200 | Content-Encoding: gzip"
 hosts[].cache.compress.min_bytes:
   to: Leave responses under 4 KiB uncompressed
   write: {cache: {compress: {min_bytes: 4KiB}}}
-  shows: ["GET / | Accept-Encoding: gzip | X-Long: LONG > 200 | !Content-Encoding"]
+  shows: ["GET / | Accept-Encoding: gzip | Test-Long: LONG > 200 | !Content-Encoding"]
 hosts[].cache.compress.passing:
   to: Compress search results, although they are not cached
   write: {routes: [{path: /search/*, cache: {compress: {passing: true}}}]}
   warning: These pages must contain no secret, such as a CSRF token.
-  shows: ["GET /search/a | Accept-Encoding: gzip | X-Long: LONG | X-Say: Cache-Control: no-store > 200 | Content-Encoding: gzip"]
+  shows: ["GET /search/a | Accept-Encoding: gzip | Test-Long: LONG | Say: Cache-Control: no-store > 200 | Content-Encoding: gzip"]
 hosts[].cache.compress.dictionary:
   to: Send returning visitors only the changes to a published script
   write:
@@ -328,7 +328,7 @@ hosts[].cache.compress.dictionary:
 hosts[].cache.images.formats:
   to: Send WebP to browsers
   write: {cache: {images: {formats: [webp]}}}
-  shows: ["GET /a.png | X-Say: Content-Type: image/png > 200 | Vary: Accept"]
+  shows: ["GET /a.png | Say: Content-Type: image/png > 200 | Vary: Accept"]
 hosts[].cache.images.widths:
   to: Shrink `/a.jpg?w=600` to 640 pixels
   write: {cache: {images: {widths: [320, 640]}}}
@@ -360,11 +360,11 @@ hosts[].rewrite.to:
 hosts[].replace.texts:
   to: Correct links to the origin's own name in pages, like `sub_filter`
   write: {replace: {texts: {"http://app.internal": "{scheme}://{host}"}}}
-  shows: ["GET / | X-Link: http://app.internal/a | X-Say: Content-Type: text/html > 200 | saw x-link: http://www.example.com/a"]
+  shows: ["GET / | Test-Link: http://app.internal/a | Say: Content-Type: text/html > 200 | saw test-link: http://www.example.com/a"]
 hosts[].replace.types:
   to: Replace text in style sheets as well as in pages
   write: {replace: {texts: {"http://app.internal": "{scheme}://{host}"}, types: [text/html, text/css]}}
-  shows: ["GET / | X-Link: http://app.internal/a | X-Say: Content-Type: text/css > 200 | saw x-link: http://www.example.com/a"]
+  shows: ["GET / | Test-Link: http://app.internal/a | Say: Content-Type: text/css > 200 | saw test-link: http://www.example.com/a"]
 
 hosts[].request.set:
   to: Tell the origin the visitor's country
@@ -387,33 +387,33 @@ hosts[].request.remove:
 hosts[].fallback.origin:
   to: Use a backup origin while the main one fails
   write: {fallback: {origin: other}}
-  shows: ["GET /a > 200 | X-Origin: web", "GET /b | X-Say: :abort: web > 200 | X-Origin: other"]
+  shows: ["GET /a > 200 | X-Origin: web", "GET /b | Say: :abort: web > 200 | X-Origin: other"]
 hosts[].fallback.origins:
   to: Try two backup origins in turn
   write: {fallback: {origins: [other, files]}}
-  shows: ["GET /sorry.html | X-Say: :status: 503 > 200 | saw www/sorry.html"]
+  shows: ["GET /sorry.html | Say: :status: 503 > 200 | saw www/sorry.html"]
 hosts[].fallback.statuses:
   to: Get the pages that the new site lacks from the old one
   write: {fallback: {origin: other, statuses: [404]}}
   warning: POST and other writes then go only to the old site.
-  shows: ["GET /a | X-Say: :status: 404 > 404 | X-Origin: other", "POST /a > 200 | X-Origin: other"]
+  shows: ["GET /a | Say: :status: 404 > 404 | X-Origin: other", "POST /a > 200 | X-Origin: other"]
 hosts[].fallback.rewrite:
   to: Get one fixed page from the backup origin, whatever the URL
   write: {fallback: {origin: files, rewrite: {to: /sorry.html}}}
   warning: "It is sent with status 200, unless you add `status: 503`."
-  shows: ["GET /a | X-Say: :status: 503 > 200 | saw www/sorry.html"]
+  shows: ["GET /a | Say: :status: 503 > 200 | saw www/sorry.html"]
 hosts[].fallback.page:
   to: Show your own page when the origin does not respond
   write: {fallback: {page: /var/www/sorry.html}}
-  shows: ["GET /a | X-Say: :abort: web > 502 | saw www/sorry.html"]
+  shows: ["GET /a | Say: :abort: web > 502 | saw www/sorry.html"]
 hosts[].fallback.status:
   to: Send your error page with 503, instead of 502 or 504
   write: {fallback: {page: /var/www/sorry.html, status: 503}}
-  shows: ["GET /a | X-Say: :abort: web > 503 | saw www/sorry.html"]
+  shows: ["GET /a | Say: :abort: web > 503 | saw www/sorry.html"]
 hosts[].fallback.pages:
   to: Show your own 404 page
   write: {fallback: {pages: {404: /var/www/404.html}}}
-  shows: ["GET /a | X-Say: :status: 404 > 404 | saw www/404.html"]
+  shows: ["GET /a | Say: :status: 404 > 404 | saw www/404.html"]
 
 hosts[].redirects[].scheme:
   to: Redirect HTTP to HTTPS
@@ -527,7 +527,7 @@ origins.NAME.cache_control:
 origins.NAME.try:
   to: Serve `/about` from `about.html`, like `try_files`
   write: {try: ["{path}", "{path}.html"]}
-  shows: ["GET /about | X-Say: :status: 404 > 404 | saw GET /about.html"]
+  shows: ["GET /about | Say: :status: 404 > 404 | saw GET /about.html"]
 origins.NAME.host:
   to: Send the origin a fixed Host header
   write: {host: shop.internal}
@@ -539,7 +539,7 @@ origins.NAME.host_from:
 origins.NAME.locations:
   to: Rewrite redirects to the origin's address, like `proxy_redirect`
   write: {locations: true}
-  shows: ["GET / | X-Say: :status: 302; Location: ORIGIN/a > 302 | Location: /a"]
+  shows: ["GET / | Say: :status: 302; Location: ORIGIN/a > 302 | Location: /a"]
 origins.NAME.server_name:
   to: Verify the certificate's name when `url` has an IP address
   write: {url: "https://192.0.2.80", server_name: origin.example.com}

@@ -4,6 +4,8 @@ package explain
 
 import (
 	"fmt"
+	"regexp"
+	"strings"
 	"time"
 
 	"edgecdn/admin/view"
@@ -24,12 +26,12 @@ const (
 
 // explainRemedy sets e's token and remedy. The cache keeps the reason for not storing a response only briefly, and
 // without the status, so the recent requests explain a plain miss and an error.
-func (ex Explainer) explainRemedy(e *view.NodeExplanation, r *message.Request, why reason.Reason) {
+func (ex Explainer) explainRemedy(e *view.NodeExplanation, r *message.Request, why reason.Reason, credential string) {
 	e.Reason = why.String()
 	if e.Hit {
 		return
 	}
-	e.Remedy = why.Remedy()
+	e.Remedy = remedyFor(why, credential)
 	isPlainMiss := why == reason.URIMiss
 	if !isPlainMiss && !why.Has(reason.LacksTTL) {
 		return
@@ -59,9 +61,21 @@ func (ex Explainer) explainRemedy(e *view.NodeExplanation, r *message.Request, w
 	default:
 		e.Why = "not stored last time (" + last.Text + "), " + ago
 		e.Reason = last.Reason.String()
-		e.Remedy = last.Reason.Remedy()
+		e.Remedy = remedyFor(last.Reason, last.Credential)
 		if wasError && last.Reason.Has(reason.LacksTTL) { // the remedy is meant for pages
 			e.Remedy = ""
 		}
 	}
+}
+
+// plainCredential matches a trace.Fetch.Credential whose name an operator can safely paste. A client chooses the name,
+// and * would declare all cookies harmless.
+var plainCredential = regexp.MustCompile(`^\w+ ([\w.-]+)$`)
+
+// remedyFor returns why's remedy, whose settings name the credential behind why.
+func remedyFor(why reason.Reason, credential string) string {
+	if plain := plainCredential.FindStringSubmatch(credential); plain != nil {
+		return strings.ReplaceAll(why.Remedy(), `NAME"`, plain[1]+`"`)
+	}
+	return why.Remedy()
 }

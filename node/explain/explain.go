@@ -115,7 +115,7 @@ func (ex Explainer) explainRequest(parsed view.ParsedQuery) (e view.NodeExplanat
 	if explained.Peer != "" {
 		e.Action = strings.Replace(e.Action, "the origin", "node "+explained.Peer, 1)
 	}
-	ex.explainRemedy(&e, r, explained.Why)
+	ex.explainRemedy(&e, r, explained.Why, explained.Credential)
 	ex.explainMembersMiss(&e, r)
 	if want := r.Route.Credentials; want.Ask != nil {
 		e.Action += " if origin " + want.Ask.Origin + " allows the request"
@@ -177,7 +177,7 @@ func (ex Explainer) explainMembersMiss(e *view.NodeExplanation, r *message.Reque
 	if explained := ex.Cache.Explain(member); explained.Why.Has(reason.SparesGuests) {
 		e.Note = "recent requests with the " + view.Printable(last.Credential) + " did not get this copy: " +
 			explained.Why.Text()
-		e.Remedy = explained.Why.Remedy()
+		e.Remedy = remedyFor(explained.Why, last.Credential)
 	}
 }
 

@@ -1,69 +1,95 @@
-// Package credential guesses from the name of a header or cookie whether it identifies a client. A match makes edge
-// more careful, so a wrong one costs only a hit. Hits on pages ask, so nothing here allocates.
+// Package credential says which cookies and headers may identify a visitor. It knows only their names, so it is
+// careful: a name that it does not know costs a hit, and never gives a wrong response. Hits on pages ask, so nothing
+// here allocates.
 package credential
 
 import (
+	"cmp"
+	"iter"
 	"math/bits"
-	"slices"
 	"strings"
 )
 
-// nameKinds is a set of the kinds of names to which a word applies.
-type nameKinds uint8
+// Nameless stands for the name of a cookie that has none.
+const Nameless = "<nameless>"
 
-const (
-	headerNames nameKinds = 1 << iota
-	cookieNames
-	allNames = headerNames | cookieNames
-)
+// UnknownCookies yields the names in the value of a Cookie header that are not among harmlessCookies. It omits a cookie
+// whose value is empty, as after a logout.
+func UnknownCookies(header string) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		for header != "" {
+			var pair string
+			pair, header, _ = strings.Cut(header, ";")
+			name, value, named := strings.Cut(trimBlanks(pair), "=")
+			if !named || name == "" {
+				name, value = Nameless, cmp.Or(value, name)
+			}
+			name = trimBlanks(name)
+			if value != "" && !isHarmlessCookie(name) && !yield(name) {
+				return
+			}
+		}
+	}
+}
 
-// credentialWords is the one list of the parts of names that suggest a credential. It has room for 32 words.
-var credentialWords = [...]struct {
+// trimBlanks is a quicker strings.Trim(text, " \t").
+func trimBlanks(text string) string {
+	for text != "" && (text[0] == ' ' || text[0] == '\t') {
+		text = text[1:]
+	}
+	for text != "" && (text[len(text)-1] == ' ' || text[len(text)-1] == '\t') {
+		text = text[:len(text)-1]
+	}
+	return text
+}
+
+func isHarmlessCookie(name string) bool {
+	return harmlessCookies.has(strings.TrimPrefix(strings.TrimPrefix(name, "__Host-"), "__Secure-"))
+}
+
+// IsHeader reports whether a header, whose name is in lower case, may identify a visitor: the name has a telling word,
+// or begins with X- and is not among harmlessHeaders.
+func IsHeader(name string) bool {
+	if HasTellingWord(name) {
+		return true
+	}
+	// CGI gives an application X_Name and X.Name as X-Name.
+	isExtension := len(name) > 2 && name[0] == 'x' && (name[1] == '-' || name[1] == '_' || name[1] == '.')
+	return isExtension && !harmlessHeaders.has(name)
+}
+
+// IsGuestsHeader reports whether guests send this credential header too. Like a harmless cookie, such a header may use
+// a guest's response, but never permits sharing a response.
+func IsGuestsHeader(name string) bool {
+	switch name {
+	case "csrf-token", "x-csrf-token", "x-csrftoken", "xsrf-token", "x-xsrf-token", "x-xsrftoken",
+		"requestverificationtoken", "x-aws-waf-token":
+		return true
+	}
+	return false
+}
+
+// tellingWords are the parts of a header's name that suggest a credential. There is room for 32 words. Stored digests
+// depend on them; see route.SharingLimits.
+var tellingWords = [...]struct {
 	text  string
-	kinds nameKinds
 	atEnd bool // the name must end with the word
 }{
-	{text: "auth", kinds: allNames},
-	{text: "identity", kinds: allNames},
-	{text: "jwt", kinds: allNames},
-	{text: "logged", kinds: allNames},
-	{text: "login", kinds: allNames},
-	{text: "oidc", kinds: allNames},
-	{text: "passw", kinds: allNames},
-	{text: "remember", kinds: allNames},
-	{text: "secret", kinds: allNames},
-	{text: "sess", kinds: allNames},
-	{text: "sid", kinds: allNames, atEnd: true},
-	{text: "token", kinds: allNames},
-
-	// Many cookies of analytics have these words.
-	{text: "key", kinds: headerNames, atEnd: true},
-	{text: "principal", kinds: headerNames},
-	{text: "tenant", kinds: headerNames},
-	{text: "user", kinds: headerNames},
-
-	{text: "aspnetcore.cookies", kinds: cookieNames},
-	{text: "prerender_bypass", kinds: cookieNames}, // the draft mode of Next.js
+	{text: "auth"}, {text: "identity"}, {text: "jwt"}, {text: "key", atEnd: true}, {text: "logged"}, {text: "login"},
+	{text: "oidc"}, {text: "passw"}, {text: "principal"}, {text: "remember"}, {text: "secret"}, {text: "sess"},
+	{text: "sid", atEnd: true}, {text: "tenant"}, {text: "token"}, {text: "user"},
 }
 
-// guestsCookieWords is the one list of the parts of names that guests have too: those of forms, analytics, payment
-// and firewalls. Such a name may use a guest's response, but the list never permits sharing a response to it.
-var guestsCookieWords = [...]string{
-	"csrf", "xsrf", "verificationtoken", "callback-url",
-	"_hj", "_uet", "_pin_unauth", "ab.storage.", "ai_session", "intercom", "pys_", "sbjs_", "ttcsid",
-	"__stripe_", "aws-waf-",
-}
-
-// wordsByStart has a bit for each of credentialWords that may begin with two bytes, so that a name is read only once.
+// wordsByStart has a bit for each of tellingWords that may begin with two bytes, so that a name is read only once.
 var wordsByStart = func() (table [32][32]uint32) {
-	for i, word := range credentialWords {
+	for i, word := range tellingWords {
 		table[word.text[0]%32][word.text[1]%32] |= 1 << i
 	}
 	return table
 }()
 
-// IsHeader reports whether a header's name, in lower case, is like X-API-Key, X-Session-Id or Remote-User.
-func IsHeader(name string) bool {
+// HasTellingWord reports whether a header's name, in lower case, is like X-API-Key, Private-Token or Remote-User.
+func HasTellingWord(name string) bool {
 	switch name {
 	case "accept", "accept-encoding", "accept-language", "cache-control", "connection", "cookie", "host",
 		"if-modified-since", "if-none-match", "priority", "referer", "sec-ch-ua", "sec-ch-ua-mobile",
@@ -73,61 +99,13 @@ func IsHeader(name string) bool {
 		"x-nuget-session-id":
 		return false // browsers, players and package managers send these for everybody
 	}
-	return hasCredentialWord(name, headerNames) && !strings.HasSuffix(name, "-user-agent")
-}
-
-// IsLoginCookie reports whether a cookie's name is like that of a login.
-func IsLoginCookie(name string) bool {
-	return hasCredentialWord(name, cookieNames) && !GuestsHaveName(name)
-}
-
-// MayHaveLoginCookie reports false if no name in the value of a Cookie header is like that of a login. It is quicker than
-// parsing the header.
-func MayHaveLoginCookie(header string) bool {
-	for header != "" {
-		equals := strings.IndexByte(header, '=')
-		if equals < 0 {
-			return false
-		}
-		end := equals
-		for end > 0 && (header[end-1] == ' ' || header[end-1] == '\t') {
-			end--
-		}
-		if hasCredentialWord(header[:end], cookieNames) {
-			return true
-		}
-		semicolon := strings.IndexByte(header[equals:], ';')
-		if semicolon < 0 {
-			return false
-		}
-		header = header[equals+semicolon+1:]
-	}
-	return false
-}
-
-// GuestsHaveName reports whether guests send a cookie or header of this name too, as they do X-CSRF-Token.
-func GuestsHaveName(name string) bool {
-	for i := range len(name) {
-		if slices.ContainsFunc(guestsCookieWords[:], func(word string) bool { return beginsWith(name[i:], word) }) {
-			return true
-		}
-	}
-	return false
-}
-
-func hasCredentialWord(name string, kind nameKinds) bool {
 	for i := 0; i+1 < len(name); i++ {
 		for candidates := wordsByStart[name[i]%32][name[i+1]%32]; candidates != 0; candidates &= candidates - 1 {
-			word := &credentialWords[bits.TrailingZeros32(candidates)]
-			if word.kinds&kind != 0 && beginsWith(name[i:], word.text) && (!word.atEnd || i+len(word.text) == len(name)) {
-				return true
+			word := &tellingWords[bits.TrailingZeros32(candidates)]
+			if rest, found := strings.CutPrefix(name[i:], word.text); found && (!word.atEnd || rest == "") {
+				return !strings.HasSuffix(name, "-user-agent")
 			}
 		}
 	}
 	return false
-}
-
-// beginsWith reports whether text begins with word, in any case.
-func beginsWith(text, word string) bool {
-	return len(text) >= len(word) && text[0]%32 == word[0]%32 && strings.EqualFold(text[:len(word)], word)
 }

@@ -1,16 +1,21 @@
 package credential
 
 import (
+	"slices"
 	"strings"
 	"testing"
 )
 
-func TestCredentialHeaderNames(t *testing.T) {
+func TestHeaderNames(t *testing.T) {
 	for names, want := range map[string]bool{
-		"x-api-key private-token x-auth x-authorization client-secret x-jwt x_api_key x-csrf-token":          true,
-		"x-session-id remote-user x-tenant x-password x-auth-request-email x-ms-client-principal npm-token":  true,
-		"user-agent x-amz-user-agent sec-fetch-user x-playback-session-id cmcd-session npm-auth-type":        false,
-		"npm-session x-nuget-session-id accept range x-keyboard x-requested-with next-router-state-tree k x": false,
+		"x-api-key private-token x-auth x-authorization client-secret x-jwt x_api_key x-csrf-token":         true,
+		"x-session-id remote-user x-tenant x-password x-auth-request-email x-ms-client-principal npm-token": true,
+		"x-customer-id x-access-code x_customer_id x.customer x-k x-wp-nonce x-original-email":              true,
+		"x-forwarded-user x-nuget-apikey x-amzn-oidc-data x-amzn-mtls-clientcert x-request-id-2":            true,
+		"user-agent x-amz-user-agent sec-fetch-user x-playback-session-id cmcd-session npm-auth-type":       false,
+		"npm-session x-nuget-session-id x-nuget-client-version accept range keyboard x-requested-with k x":  false,
+		"x-forwarded-for x-forwarded-proto x-real-ip x-request-id x-amzn-trace-id x-cloud-trace-context":    false,
+		"x-envoy-attempt-count x-azure-ref x-b3-traceid x-http-method-override next-router-state-tree xa-b": false,
 	} {
 		for name := range strings.FieldsSeq(names) {
 			if got := IsHeader(name); got != want {
@@ -20,36 +25,53 @@ func TestCredentialHeaderNames(t *testing.T) {
 	}
 }
 
-func TestLoginCookieNames(t *testing.T) {
+func TestCookieNames(t *testing.T) {
 	for names, want := range map[string]bool{
-		"PHPSESSID JSESSIONID connect.sid sid wordpress_logged_in_1f roundcube_sessauth remember_web_59":   true,
-		"__Secure-next-auth.session-token .AspNetCore.Cookies __prerender_bypass access_token _identity":   true,
-		"_ga _gid _fbp lang ajs_user_id sidebar _hjSessionUser_1 _uetsid sbjs_session __stripe_sid ttcsid": false,
-		"csrftoken XSRF-TOKEN aws-waf-token next-auth.callback-url next-auth.csrf-token s":                 false,
+		"PHPSESSID connect.sid sid wordpress_logged_in_1f __Secure-next-auth.session-token .AspNetCore.Cookies": false,
+		"fe_typo_user __ac DokuWiki pwg_id user uid u lang __Host- __Host-id":                                   false,
+		"_gallery_session _gate _hjem_session __hsmem mp_session mp_mixpanel AWSALBAuthNonce my_csrf_login _GA": false,
+		"_ga _ga_X1 _gid _fbp ajs_user_id _hjSessionUser_1 _uetsid sbjs_session ttcsid mp_1f_mixpanel":          true,
+		"OptanonConsent __stripe_sid aws-waf-token csrftoken XSRF-TOKEN __Host-next-auth.csrf-token":            true,
+		"__Secure-authjs.callback-url .AspNetCore.Antiforgery.9fXoN5jHCXs":                                      true,
 	} {
 		for name := range strings.FieldsSeq(names) {
-			if got := IsLoginCookie(name); got != want {
-				t.Errorf("IsLoginCookie(%q) = %t", name, got)
+			if got := isHarmlessCookie(name); got != want {
+				t.Errorf("isHarmlessCookie(%q) = %t", name, got)
 			}
 		}
 	}
 }
 
-func TestEveryCredentialWordIsFound(t *testing.T) {
-	for _, word := range credentialWords {
-		if !hasCredentialWord("X-"+strings.ToUpper(word.text), word.kinds) {
+func TestListsAreShort(t *testing.T) {
+	for name, list := range map[string]*nameTable{"cookies": harmlessCookies, "headers": harmlessHeaders} {
+		if entries := len(slices.Concat(list[:]...)); entries >= 80 {
+			t.Errorf("the list of %s has %d entries, want fewer than 80", name, entries)
+		}
+	}
+}
+
+func TestEveryTellingWordIsFound(t *testing.T) {
+	for _, word := range tellingWords {
+		if !HasTellingWord("my-" + word.text) {
 			t.Errorf("the word %q is not found", word.text)
 		}
 	}
 }
 
-func TestMayHaveLoginCookie(t *testing.T) {
-	for header, want := range map[string]bool{
-		"sid=1": true, "a=b=c;sid\t=1": true, "nameless; session=1": true, ";; a=1; PHPSESSID=": true,
-		"": false, "session": false, "a=session; b=token;": false, "=sid": false,
+func TestUnknownCookies(t *testing.T) {
+	for header, want := range map[string]string{
+		"":                          "",
+		";; _ga=1 ;\t_gid =a=b; ":   "",
+		"_ga=1; sid=; =":            "",
+		"_ga=1;uid\t=1; lang=_ga":   "uid lang",
+		"sid=; sid=1":               "sid",
+		"secret; _ga=1":             Nameless,
+		"=secret":                   Nameless,
+		"_ga":                       Nameless,
+		"_ga=1; _ga_1=2; __ac=\"\"": "__ac",
 	} {
-		if got := MayHaveLoginCookie(header); got != want {
-			t.Errorf("MayHaveLoginCookie(%q) = %t", header, got)
+		if got := strings.Join(slices.Collect(UnknownCookies(header)), " "); got != want {
+			t.Errorf("UnknownCookies(%q) = %q, want %q", header, got, want)
 		}
 	}
 }

@@ -85,7 +85,7 @@ func (l *SharingLimits) addBypass(rule *Rule) {
 		switch {
 		case name == "authorization":
 			l.Logins[rule.digestWithPaths(header)] = 0
-		case name == "cookie" || credential.IsHeader(name):
+		case name == "cookie" || credential.HasTellingWord(name):
 			l.Members[rule.digestWithPaths(header)] = 0
 		}
 	}
