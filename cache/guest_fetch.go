@@ -39,7 +39,7 @@ type guestFetch struct {
 	// afterSuccess is set if the origin has just served the visitor, so that a failure concerns only guests.
 	afterSuccess bool
 	awaited      bool // other visitors wait for the response
-	hasTurn      bool // see guest_trials.go
+	hasTurn      bool // see guest.Trials
 }
 
 func (g *guestFetch) isRevalidation() bool { return g.want == likeness{} }
@@ -88,7 +88,7 @@ func guestRequest(r *message.Request, vary []string) *message.Request {
 // startGuestFetch starts a fill for a guest's request, unless one is running or has just ended. It reports false
 // during a pause, or if the fetch must wait for its turn.
 func (c *Cache) startGuestFetch(guest *message.Request, fetch guestFetch) bool {
-	if c.retired.Load() || c.guests.isPaused(guest) {
+	if c.retired.Load() || c.guests.IsPaused(guest) {
 		return false
 	}
 	fd := c.objects.find(guest)
@@ -97,14 +97,14 @@ func (c *Cache) startGuestFetch(guest *message.Request, fetch guestFetch) bool {
 		return true
 	}
 	if !fetch.isRevalidation() && !fetch.awaited {
-		fetch.hasTurn = c.trials.begin(trial{guest, fetch}, c.guests.refusalsLeft(guest))
+		fetch.hasTurn = c.trials.Begin(guest, fetch, c.guests.RefusalsLeft(guest))
 		if !fetch.hasTurn {
 			fd.close()
 			return false
 		}
 	}
 	if !fetch.statedTTL {
-		c.guests.pause(guest, guestInterval, reason.None)
+		c.guests.Pause(guest, guestInterval, reason.None)
 	}
 	guest.FollowsSuccess = fetch.afterSuccess
 	f := c.prepareFill(guest, fd, fetch.part)
@@ -128,13 +128,13 @@ func (f *fill) endTrial(succeeded bool) {
 	}
 	f.guest.hasTurn = false
 	c, r := f.cache, f.request
-	c.trials.end(r, succeeded)
+	c.trials.End(r, succeeded)
 	for {
-		next, ok := c.trials.next(r, c.guests.refusalsLeft(r))
+		guest, fetch, ok := c.trials.Next(r, c.guests.RefusalsLeft(r))
 		if !ok {
 			return
 		}
-		c.startGuestFetch(next.guest, next.fetch)
+		c.startGuestFetch(guest, fetch)
 	}
 }
 
@@ -148,12 +148,12 @@ func (f *fill) fetchForGuest() {
 	}
 	resp, err := f.fetchResponse()
 	if err == nil && !f.guest.statedTTL && isRefusal(resp.Code) {
-		f.cache.guests.pause(f.request, guestRefusalInterval, reason.None)
+		f.cache.guests.Pause(f.request, guestRefusalInterval, reason.None)
 		f.countRefusal(resp.Code)
 	}
 	switch {
 	case err != nil && f.guest.statedTTL:
-		f.cache.guests.pause(f.request, guestRetryInterval, reason.None)
+		f.cache.guests.Pause(f.request, guestRetryInterval, reason.None)
 	case err != nil:
 	case f.guest.accepts(resp):
 		f.endTrial(true) // the body may take long
@@ -187,14 +187,14 @@ func (f *fill) pauseGuests(status int, why reason.Reason) {
 	case why.Has(reason.Shareable | reason.Cacheable): // the obstacle is not the credentials
 		cause = why
 	}
-	f.cache.guests.pause(f.request, pause, cause)
+	f.cache.guests.Pause(f.request, pause, cause)
 	f.countRefusal(status)
 }
 
 // countRefusal counts a guest fetch's status against its visitor, unless the visitor would have got it too.
 func (f *fill) countRefusal(status int) {
 	if mayCauseBan(status) && (f.guest.afterSuccess || !isMissing(status)) {
-		f.cache.guests.countRefusal(f.request)
+		f.cache.guests.CountRefusal(f.request)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"edgecdn/cache/guest"
 	"edgecdn/request/message"
 	"edgecdn/request/route"
 )
@@ -30,8 +31,8 @@ func TestRefusalsStopAVisitorsGuestFetches(t *testing.T) {
 				for i := range 40 {
 					b.visit(fmt.Sprint("/api/items/", i/2), sessionCookie)
 				}
-				if guests.Load() != guestRefusalsMax {
-					t.Errorf("%s, %q: %d guest fetches, want %d", name, refusal, guests.Load(), guestRefusalsMax)
+				if guests.Load() != guest.RefusalsMax {
+					t.Errorf("%s, %q: %d guest fetches, want %d", name, refusal, guests.Load(), guest.RefusalsMax)
 				}
 				b.visit("/news/1", sessionCookie)
 				b.visit("/news/1", sessionCookie)
@@ -39,7 +40,7 @@ func TestRefusalsStopAVisitorsGuestFetches(t *testing.T) {
 				other.Client = netip.MustParseAddrPort("192.0.2.8:1")
 				b.do(t.Context(), other)
 				synctest.Wait()
-				if guests.Load() != guestRefusalsMax+2 {
+				if guests.Load() != guest.RefusalsMax+2 {
 					t.Errorf("%s, %q: another folder or visitor has no guest fetch", name, refusal)
 				}
 			})
@@ -53,7 +54,7 @@ func TestGalleryThatLoadsAtOnce(t *testing.T) {
 		toGuests originFunc
 		want     int64
 	}{
-		"private": {scriptedResponse([]byte("403\n\n")), guestRefusalsMax},
+		"private": {scriptedResponse([]byte("403\n\n")), guest.RefusalsMax},
 		"public":  {staticFile("photo"), images},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -70,28 +71,10 @@ func TestGalleryThatLoadsAtOnce(t *testing.T) {
 				page.Wait()
 			}
 			synctest.Sleep(4 * time.Second) // rounds of 3, 6, 12 and 9
-			trials := &b.cache.trials.mu
-			if guests.Load() != c.want || len(trials.queues) != 0 || trials.waiting != 0 {
-				t.Errorf("%s: %d guest fetches, %d queues and %d waiting trials, want %d and no trials",
-					name, guests.Load(), len(trials.queues), trials.waiting, c.want)
+			if idle := b.cache.trials.Idle(); guests.Load() != c.want || !idle {
+				t.Errorf("%s: %d guest fetches, want %d; the trials have ended: %t", name, guests.Load(), c.want, idle)
 			}
 		})
-	}
-}
-
-func TestWaitingTrialsAreLimited(t *testing.T) {
-	trials := guestTrials{stats: new(Stats)}
-	const requests = 1 + waitingTrialsPerVisitorMax + 1
-	for folder := range 20 {
-		for range requests {
-			trials.begin(trial{guest: &message.Request{Target: fmt.Sprintf("/%d/a", folder)}}, 1)
-		}
-		if want := min((folder+1)*waitingTrialsPerVisitorMax, waitingTrialsMax); trials.mu.waiting != want {
-			t.Fatalf("%d trials wait after %d folders, want %d", trials.mu.waiting, folder+1, want)
-		}
-	}
-	if got, want := trials.stats.GuestsRefused.Load(), uint64(20*(requests-1)-waitingTrialsMax); got != want {
-		t.Errorf("%d refusals are counted, want %d", got, want)
 	}
 }
 

@@ -121,7 +121,7 @@ func TestGuestsShareOneFetchAfterAMembersResponse(t *testing.T) {
 					})
 				}
 				synctest.Wait()
-				b.cache.guests.pause(b.request("GET", "/file"), guestInterval, reason.None)
+				b.cache.guests.Pause(b.request("GET", "/file"), guestInterval, reason.None)
 				rush.Wait()
 				if guests.Load() != 1 {
 					t.Errorf("10 guests have caused %d requests, want 1", guests.Load())
