@@ -117,6 +117,10 @@ func (s *comboSite) addApplication(d dice, example string) {
 		s.probe(comboResource{path: "/font", reads: readsHeader("Origin"), header: bothValidatorHeaders}, memberA.with("Origin", "https://app.test"), guestC)
 		return
 	}
+	if example == "static-assets" { // nor does this one, whose CORS header is the same for all sites
+		s.serve(comboResource{path: "/font", header: bothValidatorHeaders})
+		return
+	}
 	if example == "pull-zone" {
 		s.addPullZoneFiles()
 		return
