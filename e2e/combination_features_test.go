@@ -29,7 +29,13 @@ var comboFeatures = []struct {
 		s.originFolder = "/bucket"
 		s.origin.add(`url: "%s/bucket", s3: {region: eu-west-1, key: EXAMPLE, secret_file: %q}`,
 			s.origin["url"], filepath.Join(siteDir(s.round.t, "secret", comboSecret), "secret"))
-		s.serve(comboResource{path: "/font.woff2", reads: readsHeader("Origin"), requireExactVariant: true, prepareRequest: maybeSetOriginHeader})
+		originAtBucket := func(v *comboVisit) string {
+			if s.hasFeature("CORS headers") { // the bucket then gets no Origin
+				return ""
+			}
+			return readsHeader("Origin")(&v.comboRequest)
+		}
+		s.serve(comboResource{path: "/font.woff2", reads: readsHeader("Origin"), expectedVariant: originAtBucket, prepareRequest: maybeSetOriginHeader})
 	}},
 	{"directory", onDirectory, 100, func(d dice, s *comboSite) {
 		s.directory = s.round.t.TempDir()
