@@ -85,6 +85,19 @@ hosts:
 	s.expect("files.test", "GET /1 > 200 | saw b/1")
 }
 
+// Repeated requests for a missing file are passed, which costs less than a fill.
+func TestMissingFileAppearsAtOnce(t *testing.T) {
+	s := startRuleSite(t, `
+origins: {a: {directory: DIR/a, cache_control: max-age=60}}
+hosts: [{names: [files.test], origin: a}]`, "a/1")
+	s.expect("files.test", "GET /2 > 404")
+	for range 40 {
+		s.expect("files.test", "GET /2 > 404 | Cache-Status: *detail=hit-for-miss")
+	}
+	s.writeFiles("a/2")
+	s.expect("files.test", "GET /2 > 200 | saw a/2", "GET /2 > 200", "GET /2 > 200"+wantCacheHit)
+}
+
 func TestLargeFileStaysInItsDirectory(t *testing.T) {
 	s := startRuleSite(t, `
 origins: {a: {directory: DIR/a}, ttl: {directory: DIR/a, cache_control: max-age=60}}
