@@ -103,9 +103,9 @@ func (s *suite) newNginxForFiles(ctx context.Context) (*server, error) {
 
 // prepareFilesRow requests each path at least three times, and measures the initial rate for loadBrowserRow.
 func prepareFilesRow(ctx context.Context, s *suite, target *server, spec *row) error {
-	if _, err := h2loadEach(ctx, target, spec, 3*len(spec.paths)/spec.connections+spec.streams, nil); err != nil {
-		return err
+	_, err := h2loadEach(ctx, target, spec, 3*len(spec.paths)/spec.connections+spec.streams, nil)
+	for i := 0; i < 3 && err == nil; i++ { // starting h2load takes most of the first runs
+		_, err = loadBrowserRow(ctx, s, target, spec, s.warmup)
 	}
-	_, err := loadBrowserRow(ctx, s, target, spec, 0)
 	return err
 }
