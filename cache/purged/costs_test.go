@@ -50,7 +50,7 @@ func TestJournalAppendsAtIntervals(t *testing.T) {
 func TestJournalLogsAFailureOnceAndAtClose(t *testing.T) {
 	var log strings.Builder
 	table, journal := bootWithJournal(t, filepath.Join(t.TempDir(), "missing", "j"), 1)
-	journal.log = slog.New(slog.NewTextHandler(&log, nil))
+	table.log = slog.New(slog.NewTextHandler(&log, nil))
 	table.Invalidate("a.test", []uint64{7})
 	for range 3 {
 		expect(t, "saved", journal.save(0), false)

@@ -4,6 +4,7 @@ package purged
 // effect without them.
 
 import (
+	"maps"
 	"sync"
 
 	"edgecdn/cache/store"
@@ -16,6 +17,7 @@ type holds struct {
 }
 
 type hold struct {
+	host     string
 	readers  int
 	isPurged bool // a purge has spared a slice
 }
@@ -27,18 +29,32 @@ func (t *Table) SliceLabel(salt string) uint64 { return t.hashers.slices.Sum(sal
 // The last release invalidates the slices if any was spared. host is the manifest's cachekey.Host.
 func (t *Table) HoldSlices(host, salt string) (release func()) {
 	label := t.SliceLabel(salt)
-	t.holds.addReaders(label, 1)
+	t.holds.addReaders(host, label, 1)
 	return func() {
-		if left := t.holds.addReaders(label, -1); left.readers == 0 && left.isPurged {
+		if left := t.holds.addReaders(host, label, -1); left.readers == 0 && left.isPurged {
 			t.Invalidate(host, []uint64{label})
 		}
 	}
 }
 
-func (h *holds) addReaders(label uint64, n int) hold {
+// invalidateSpared invalidates the spared slices before their last release, for the next process. This process
+// continues to spare them.
+func (t *Table) invalidateSpared() {
+	t.holds.mu.Lock()
+	held := maps.Clone(t.holds.byLabel)
+	t.holds.mu.Unlock()
+	for label, entry := range held {
+		if entry.isPurged {
+			t.Invalidate(entry.host, []uint64{label})
+		}
+	}
+}
+
+func (h *holds) addReaders(host string, label uint64, n int) hold {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	entry := h.byLabel[label]
+	entry.host = host
 	entry.readers += n
 	h.byLabel[label] = entry
 	if entry.readers == 0 {

@@ -14,7 +14,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"io/fs"
-	"log/slog"
 	"os"
 	"time"
 
@@ -35,10 +34,9 @@ const (
 
 // A Journal saves a Table's invalidations in a file.
 type Journal struct {
-	path        string
-	generations *generations
-	log         *slog.Logger
-	wake        chan struct{}
+	path  string
+	table *Table
+	wake  chan struct{}
 
 	// Guarded by generations.mu.
 	pendingInvalidations []invalidation
@@ -55,7 +53,7 @@ type Journal struct {
 // everything stored is invalidated. Call it after SetBootNumber and before serving.
 func (t *Table) OpenJournal(path string) *Journal {
 	g := &t.purges
-	j := &Journal{path: path, generations: g, log: t.log, wake: make(chan struct{}, 1)}
+	j := &Journal{path: path, table: t, wake: make(chan struct{}, 1)}
 	saved, err := readJournal(path)
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -169,6 +167,7 @@ func (j *Journal) Run(ctx context.Context) error {
 func (j *Journal) Close() {
 	if !j.closed {
 		j.closed = true
+		j.table.invalidateSpared()
 		j.save(0)
 	}
 }
@@ -178,7 +177,7 @@ func (j *Journal) Close() {
 // if the file has grown to more than 2*n+slack records, where n is the number of entries in the main
 // table.
 func (j *Journal) save(slack int64) bool {
-	g := j.generations
+	g := &j.table.purges
 	g.mu.Lock()
 	all := j.pendingInvalidations
 	rewrite := j.pendingIncomplete || g.sweptOrder.Load() > j.sweptOrder || len(all) > 0 && !j.canAppend || j.recordCount > 2*g.invalidations.entryCount.Load()+slack
@@ -203,7 +202,7 @@ func (j *Journal) save(slack int64) bool {
 		j.pendingIncomplete = true
 		g.mu.Unlock()
 		if g.stats.InvalidUnsaved.Add(1); worked || j.closed {
-			j.log.Error("cache: cannot save invalidations, so a restart may undo them", "file", j.path, "err", err)
+			j.table.log.Error("cache: cannot save invalidations, so a restart may undo them", "file", j.path, "err", err)
 		}
 	}
 	return err == nil

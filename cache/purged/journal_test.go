@@ -78,6 +78,32 @@ func TestJournalRemembersTheSweptOrder(t *testing.T) {
 	})
 }
 
+// A download may outlast a restart. The next process then knows neither its hold, nor the swept purge.
+func TestSparedSlicesAreInvalidAfterARestart(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "j")
+	table, journal := bootWithJournal(t, path, 1)
+	purgedSlice := &store.Meta{URL: 7, Groups: []uint64{table.SliceLabel("purged")}, Order: table.Order()}
+	otherSlice := &store.Meta{URL: 8, Groups: []uint64{table.SliceLabel("other")}, Order: table.Order()}
+	defer table.HoldSlices("a.test", "purged")()
+	defer table.HoldSlices("a.test", "other")()
+	table.Invalidate("a.test", []uint64{purgedSlice.URL})
+	table.Filter(purgedSlice) // as a sweep does if the slice is stored
+	if _, err := table.Sweep(t.Context(), nil); err != nil {
+		t.Fatal(err)
+	}
+	journal.Close()
+	if table.Filter(purgedSlice) == nil {
+		t.Error("the old process no longer spares the slice")
+	}
+	next, _ := bootWithJournal(t, path, 2)
+	if next.Filter(purgedSlice) != nil {
+		t.Error("the next process keeps the purged slice")
+	}
+	if next.Filter(otherSlice) == nil {
+		t.Error("the next process deletes a slice that was not purged")
+	}
+}
+
 func TestCorruptJournalInvalidatesEverything(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "j")
 	if err := os.WriteFile(path, []byte("corrupt"), 0o600); err != nil {
