@@ -12,7 +12,8 @@ groups:
             {{ with printf "edge:node:info{instance=%q}" $labels.instance | query }}{{ first . | label "node" }}{{ else }}{{ $labels.instance }}{{ end }}
             reports {{ $labels.code }}: see edge status
       - alert: EdgeWarning
-        expr: edge_problems{level="warning"} > 0
+        # A host that fails half of its requests alternates between this code and host-most-5xx.
+        expr: edge_problems{level="warning"} > 0 or max_over_time(edge_problems{code="host-some-5xx"}[2m]) > 0
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -101,6 +101,18 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a, code: reload-refused, level: warning}
             exp_annotations: {summary: "a reports reload-refused: see edge status"}
+  - name: a host that fails half of its requests, and one that fails some for a minute
+    interval: 30s
+    input_series:
+      - {series: 'edge_problems{instance="a",code="host-most-5xx",level="critical"}', values: "0 1 1 0 1 0 0 1 1 0 1 0 1"}
+      - {series: 'edge_problems{instance="a",code="host-some-5xx",level="warning"}', values: "1 stale _ 1 stale 1 1 stale _ 1 stale 1 stale"}
+      - {series: 'edge_problems{instance="b",code="host-some-5xx",level="warning"}', values: "1 1 1 stale"}
+    alert_rule_test:
+      - alertname: EdgeWarning
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, code: host-some-5xx, level: warning}
+            exp_annotations: {summary: "a reports host-some-5xx: see edge status"}
   - name: single events
     interval: 1m
     input_series:
