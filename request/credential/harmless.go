@@ -39,7 +39,7 @@ var harmlessHeaders = newNameTable(
 	// Tracing
 	"x-b3-*", "x-correlation-id", "x-datadog-*", "x-newrelic-id",
 	// Browsers, frameworks, players and package managers
-	"x-requested-with", "x-moz", "x-purpose", "x-nextjs-data", "x-deployment-id", "x-turbo-request-id",
+	"x-requested-with", "x-moz", "x-purpose", "x-sec-purpose", "x-turbo-request-id", "x-nextjs-data", "x-deployment-id",
 	"x-sveltekit-*", "x-apollo-operation-*", "x-playback-session-id", "x-unity-version", "x-amz-user-agent",
 	"x-nuget-session-id", "x-nuget-*-version",
 )

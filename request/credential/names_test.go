@@ -15,6 +15,7 @@ func TestHeaderNames(t *testing.T) {
 		"user-agent x-amz-user-agent sec-fetch-user x-playback-session-id cmcd-session npm-auth-type":       false,
 		"npm-session x-nuget-session-id x-nuget-client-version accept range keyboard x-requested-with k x":  false,
 		"x-forwarded-for x-forwarded-proto x-real-ip x-request-id x-amzn-trace-id x-cloud-trace-context":    false,
+		"x-sec-purpose x-turbo-request-id": false,
 		"x-envoy-attempt-count x-azure-ref x-b3-traceid x-http-method-override next-router-state-tree xa-b": false,
 	} {
 		for name := range strings.FieldsSeq(names) {
