@@ -41,6 +41,8 @@ func restricts(path string) bool {
 	case strings.HasSuffix(parent, ".access"):
 		// Without a value, these keep what is inherited, or the default.
 		return !slices.Contains([]string{"deny", "rates", "realm", "public"}, name)
+	case strings.HasSuffix(parent, ".freshness[0]"): // a rule for other responses may share private ones
+		return name == "status" || name == "types"
 	case strings.Contains(path, "].when") && strings.HasPrefix(path, "hosts"), parent == "admin.tokens[0]":
 		return true
 	case strings.HasPrefix(path, "hosts") && strings.HasSuffix(parent, "]"):
@@ -91,5 +93,15 @@ func TestCommaInBracesCutsNoValue(t *testing.T) {
 		{"response: {set: {Cache-Control: max-age=60, private}}", "error: response.set.private: has no value"},
 		{"request: {add: {Accept: a, b}}", "error: request.add.b: has no value"},
 		{`response: {set: {Cache-Control: "max-age=60, private", Expires: ""}}`, ""},
+	})
+}
+
+func TestEmptyVariableOpensNoCondition(t *testing.T) {
+	rule := func(condition string) string { return "rules: [{when: " + condition + ", respond: {status: 403}}]" }
+	wantVerdicts(t, [][2]string{
+		{rule(`{not: {headers: ["X-Verify=${UNSET:-}"]}}`), "error: when.not.headers[0]: the variable is empty"},
+		{rule(`{cookies: [a, "b=${UNSET:-}"]}`), "error: when.cookies[1]: the variable is empty"},
+		{rule(`{not: {query: ["k=${UNSET:-YQ==}"]}}`), ""},
+		{rule(`{headers: ["User-Agent="]}`), ""},
 	})
 }

@@ -216,6 +216,12 @@ func validateFreshness(at string, f *Freshness, r reporter) {
 			r.add(fmt.Sprintf("%s.status[%d]", at, k), "%q is not a valid status: use 200 to 599, or a class such as 4xx", status)
 		}
 	}
+	if f.Status != nil && len(f.Status) == 0 {
+		r.add(at+".status", "has 0 items: list a status, or remove the key to match 200")
+	}
+	if f.Types != nil && len(f.Types) == 0 {
+		r.add(at+".types", "has 0 items: list a type, or remove the key to match all types")
+	}
 	validateTypes(at, f.Types, r)
 	for k, name := range f.Ignore {
 		if ignorableDirectives[strings.ToLower(name)] == 0 {
