@@ -10,75 +10,74 @@ import (
 
 // NodeList is the response to GET /v1/nodes.
 type NodeList struct {
-	// Clustered is false if the node is not in a cluster.
+	// False if the node is not in a cluster.
 	Clustered bool   `json:"clustered"`
 	Nodes     []Node `json:"nodes"`
-	// Out lists the nodes and sites that operators have removed from DNS, and Gone the nodes that they
-	// have declared permanently removed.
+	// The nodes and PoPs that operators have removed from DNS.
 	Out  []NodeChangeRecord `json:"out,omitempty"`
-	Gone []NodeChangeRecord `json:"gone,omitempty"`
-	// Warnings says why a change may not do what its author means.
+	Gone []NodeChangeRecord `json:"gone,omitempty"` // The nodes that operators have declared permanently removed.
+	// Why a change may not do what its author means.
 	Warnings []string `json:"warnings,omitempty"`
 }
 
 // Node is a cluster member, as seen by the responding node.
 type Node struct {
-	Name string `json:"name"`
-	Self bool   `json:"self"`
-	Site string `json:"site,omitempty"`
-	// Status is alive, suspect, dead or left. Since is when it last changed.
-	Status string    `json:"status"`
-	Since  time.Time `json:"since"`
-	// Phase is joining, fenced, serving, draining or leaving.
-	Phase   string     `json:"phase"`
-	Address string     `json:"address"`
-	Public  []string   `json:"public"`
+	Name string `json:"name"`           // The node's name.
+	Self bool   `json:"self"`           // This is the node that handled the request.
+	Site string `json:"site,omitempty"` // The node's PoP.
+	// Membership status.
+	Status string    `json:"status" jsonschema:"enum=alive,enum=suspect,enum=dead,enum=left,enum=unknown"`
+	Since  time.Time `json:"since"` // When the status last changed.
+	// The node's lifecycle phase.
+	Phase   string     `json:"phase" jsonschema:"enum=joining,enum=fenced,enum=serving,enum=draining,enum=leaving,enum=unknown"`
+	Address string     `json:"address"` // Address of the node's cluster listener.
+	Public  []string   `json:"public"`  // A public address, such as h3://192.0.2.1:443.
 	Place   *NodePlace `json:"place,omitempty"`
-	Version string     `json:"version,omitempty"`
-	Boot    uint64     `json:"boot"`
-	Weight  int        `json:"weight"`
-	// Stream reports whether the responding node has an open connection to this one.
+	Version string     `json:"version,omitempty"` // Version of edge.
+	Boot    uint64     `json:"boot"`              // A counter that increases with each start.
+	Weight  int        `json:"weight"`            // The node's relative share of clients.
+	// This node has an open connection to the listed node.
 	Stream bool       `json:"stream"`
-	Heard  *time.Time `json:"heard,omitempty"`
-	Out    bool       `json:"out"`
-	Gone   bool       `json:"gone"`
-	// Load has the same unit as Capacity.
+	Heard  *time.Time `json:"heard,omitempty"` // Time of the last heartbeat.
+	Out    bool       `json:"out"`             // An operator has removed the node or its PoP from DNS.
+	Gone   bool       `json:"gone"`            // An operator has declared the node gone.
+	// Current load, in the same unit as capacity.
 	Load     float64 `json:"load"`
-	Capacity float64 `json:"capacity"`
-	Cold     bool    `json:"cold"`
-	// OpenRequests counts the clients' requests in progress. It is absent if the node is not connected, or runs 0.13.
+	Capacity float64 `json:"capacity"` // The load that the node can handle.
+	Cold     bool    `json:"cold"`     // The node's cache is empty.
+	// The clients' requests in progress. Absent if the node is not connected, or runs release 0.13.
 	OpenRequests *uint32 `json:"open_requests,omitempty"`
-	// SkewSeconds is how far the node's clock is ahead of the responding node's.
+	// How far the node's clock is ahead, in seconds.
 	SkewSeconds  float64  `json:"skew_seconds"`
-	FailedProbes []string `json:"failed_probes,omitempty"`
-	// Overloaded means that the HTTP/3 probes in FailedProbes failed while the node refused handshakes.
+	FailedProbes []string `json:"failed_probes,omitempty"` // A listener that fails the node's own health check.
+	// The node fails its own HTTP/3 check because it is overloaded and refuses handshakes.
 	Overloaded bool `json:"overloaded,omitempty"`
-	// DNSOmitted is why the responding node leaves this one out of its DNS answers, if it is a name server.
+	// Why this node leaves the listed node out of its DNS answers. Only a name server sets it.
 	DNSOmitted string `json:"dns_omitted,omitempty"`
 }
 
 // NodePlace is a node's geographic location, in degrees.
 type NodePlace struct {
-	Lat float64 `json:"lat"`
-	Lon float64 `json:"lon"`
+	Lat float64 `json:"lat"` // Latitude.
+	Lon float64 `json:"lon"` // Longitude.
 }
 
 // NodeChangeRecord records an operator's change to the node or site Key: the token By made it on Node
 // at Time.
 type NodeChangeRecord struct {
-	Key  string    `json:"key"`
-	By   string    `json:"by"`
-	Node string    `json:"node"`
-	Time time.Time `json:"time"`
+	Key  string    `json:"key"`  // The node's name. In the out list: node/NAME or site/NAME.
+	By   string    `json:"by"`   // The token that made the change.
+	Node string    `json:"node"` // The node that received the change.
+	Time time.Time `json:"time"` // When the change was made.
 }
 
 // NodeChange is the body of POST /v1/nodes.
 type NodeChange struct {
-	// Action is out, in or gone.
-	Action string `json:"action"`
-	// Target is a node or, for out and in, a site.
+	// out removes the target from DNS, in puts it back, and gone declares a dead node permanently removed.
+	Action string `json:"action" jsonschema:"enum=out,enum=in,enum=gone"`
+	// A node or, for out and in, a PoP.
 	Target string `json:"target,omitempty"`
-	// DryRun returns the warnings, and changes nothing.
+	// Returns the warnings, and changes nothing.
 	DryRun bool `json:"dry_run,omitempty"`
 	// By is the name of the request's token. The handler sets it.
 	By string `json:"-"`
@@ -86,14 +85,14 @@ type NodeChange struct {
 
 // ClusterStatus summarizes the cluster in GET /v1/status.
 type ClusterStatus struct {
-	Phase   string `json:"phase"`
-	Address string `json:"address"`
-	// Members counts all known nodes, including this one. The fields below divide them by status.
+	Phase   string `json:"phase"`   // The phase that other nodes see.
+	Address string `json:"address"` // The address that other nodes connect to.
+	// All known nodes, including this one. The other counts divide them by status.
 	Members int      `json:"members"`
-	Alive   int      `json:"alive"`
-	Left    int      `json:"left"`
-	Gone    int      `json:"gone"`
-	Silent  []string `json:"silent,omitempty"`
+	Alive   int      `json:"alive"`            // Number of nodes.
+	Left    int      `json:"left"`             // Number of nodes.
+	Gone    int      `json:"gone"`             // Number of nodes.
+	Silent  []string `json:"silent,omitempty"` // A node that is suspect or dead.
 }
 
 const nodeChangeBytesMax = 4 << 10

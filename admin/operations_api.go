@@ -35,11 +35,11 @@ type Operations struct {
 // MeasureList is the response of /v1/measures.
 type MeasureList struct {
 	Measures []measure.Measure `json:"measures"`
-	// Missing has the reason for each node that is not known to apply them.
+	// The reason for each node that is not known to apply them.
 	Missing map[string]string `json:"missing"`
-	// Stopped names the nodes that have left. They get the measures when they return.
+	// The nodes that were stopped. They get the measures when they return.
 	Stopped []string `json:"stopped,omitempty"`
-	// Warnings says why the ordered measure may not do what its author means.
+	// Why the ordered measure may not do what its author means.
 	Warnings []string `json:"warnings,omitempty"`
 }
 
@@ -76,14 +76,17 @@ func (s *Server) listMeasures(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
+type measureOrder struct {
+	measure.Order
+	// Only check the order. The response then lists just its measure, as the node has read it.
+	DryRun bool `json:"dry_run,omitempty"`
+}
+
 func (s *Server) orderMeasure(w http.ResponseWriter, r *http.Request) {
 	if s.viewOrError(w) == nil {
 		return
 	}
-	var order struct {
-		measure.Order
-		DryRun bool `json:"dry_run"`
-	}
+	var order measureOrder
 	decodeErr := decodeForm(w, r, &order, `{"kind":"block","client":"192.0.2.1","for":"1h"}`)
 	m, err := order.Parse()
 	c, action, status := credentialOf(r), m.String()+" for "+order.For, http.StatusBadRequest

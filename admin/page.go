@@ -38,11 +38,11 @@ func (s *Server) servePage(w http.ResponseWriter, r *http.Request) {
 type CurrentToken struct {
 	Name   string  `json:"name"`
 	Scopes []Scope `json:"scopes"`
-	// Hosts lists the hosts that the token is limited to. It is absent if the token covers all hosts.
+	// The hosts that the token is limited to. Absent if the token covers all hosts.
 	Hosts []string `json:"hosts,omitempty"`
-	// Missing maps each scope that the token lacks to a hint on how to get it.
+	// For each scope that the token lacks, how to add it.
 	Missing map[Scope]string `json:"missing"`
-	// DNSOnly is set on a node without a cache, which has no traffic to show.
+	// Present if the node only serves DNS.
 	DNSOnly bool `json:"dns_only,omitempty"`
 }
 

@@ -10,11 +10,11 @@ import (
 // problem is an RFC 9457 error response. Its type is omitted and defaults to about:blank, so Title is
 // the status text (RFC 9457 4.2.1).
 type problem struct {
-	Title  string `json:"title"`
-	Status int    `json:"status"`
-	Detail string `json:"detail,omitempty"`
-	// Errors lists the invalid fields of the request.
-	Errors []FieldError `json:"errors,omitempty"`
+	Title  string `json:"title"`            // The status code's reason phrase.
+	Status int    `json:"status"`           // The status.
+	Detail string `json:"detail,omitempty"` // What is wrong, and how to fix it.
+	// The invalid fields, at most 21.
+	Errors []FieldError `json:"errors,omitempty" jsonschema:"maxItems=21"`
 }
 
 func writeProblem(w http.ResponseWriter, status int, detail string) {

@@ -34,9 +34,9 @@ type Purges interface {
 
 // FieldError describes an invalid JSON field or query parameter of a request.
 type FieldError struct {
-	// Field is a path such as urls[3] or groups.host, or "" for the whole body.
+	// Path in the JSON body, such as urls[3] or groups.host; empty for the whole body.
 	Field  string `json:"field"`
-	Detail string `json:"detail"`
+	Detail string `json:"detail"` // What is wrong with the field.
 }
 
 // FieldErrors lists the invalid fields of a request.

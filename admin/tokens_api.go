@@ -11,17 +11,18 @@ import (
 
 // TokenStatus describes a token. It includes neither the token nor its hash.
 type TokenStatus struct {
-	Name   string   `json:"name"`
-	Scopes []string `json:"scopes"`
-	// Hosts lists the hosts that the token is restricted to. Empty means all hosts.
+	Name string `json:"name"` // The profile's name.
+	// A scope.
+	Scopes []string `json:"scopes" jsonschema:"enum=purge,enum=purge:all,enum=read,enum=requests,enum=history,enum=config,enum=drain,enum=dns,enum=publish,enum=publish:previews,enum=preload,enum=measures"`
+	// The token is limited to these hosts. Empty means all hosts.
 	Hosts []string `json:"hosts"`
-	// Source is config, or file for the generated token in the data directory.
-	Source string `json:"source"`
-	// State is active, expired or revoked.
-	State   string     `json:"state"`
-	Expires *time.Time `json:"expires,omitempty"`
-	Revoked *time.Time `json:"revoked,omitempty"`
-	// LastUsed is nil if the token has not been used since the node started.
+	// Where the token is defined: in the configuration, or in the generated file of the data directory.
+	Source string `json:"source" jsonschema:"enum=config,enum=file"`
+	// Whether the token is accepted.
+	State   string     `json:"state" jsonschema:"enum=active,enum=expired,enum=revoked"`
+	Expires *time.Time `json:"expires,omitempty"` // When the token expires.
+	Revoked *time.Time `json:"revoked,omitempty"` // When the token was revoked.
+	// Last use since the node started.
 	LastUsed *time.Time `json:"last_used,omitempty"`
 }
 

@@ -41,9 +41,10 @@ const (
 
 // txtRequestBody is the body of PUT /v1/dns/txt/{name}.
 type txtRequestBody struct {
-	Values   []string `json:"values"`
-	Lifetime string   `json:"lifetime"`
-	Add      bool     `json:"add"`
+	// One string each, printable ASCII, at most 255 bytes.
+	Values   []string `json:"values" jsonschema:"maxItems=16,minItems=1"`
+	Lifetime string   `json:"lifetime,omitempty"` // How long the records are served, such as 1h. Default 24h, at most 720h.
+	Add      bool     `json:"add,omitempty"`      // Keep the name's existing records. Default false.
 }
 
 // txtStore returns the TXT store. If the node has none, it responds with 422 and returns nil.

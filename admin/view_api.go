@@ -52,10 +52,7 @@ func (s *Server) watchOverview(w http.ResponseWriter, r *http.Request) {
 	}
 	if v := s.viewOrError(w); v != nil {
 		s.streamPolledEvents(w, r, scopes, true, func() any {
-			return struct {
-				*view.Overview
-				Measures []measure.Measure `json:"measures,omitempty"`
-			}{v.Overview(r.Context(), q), s.sources.Operations().Measures.Active()}
+			return liveOverview{v.Overview(r.Context(), q), s.sources.Operations().Measures.Active()}
 		})
 	}
 }
@@ -178,4 +175,10 @@ func (s *Server) explain(w http.ResponseWriter, r *http.Request) {
 		explanation = explanation.For(view.Tenant{Name: c.name, Covers: c.coversHost})
 	}
 	writeJSON(w, http.StatusOK, explanation)
+}
+
+// liveOverview is an event of the live stream.
+type liveOverview struct {
+	*view.Overview
+	Measures []measure.Measure `json:"measures,omitempty"`
 }

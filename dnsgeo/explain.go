@@ -14,16 +14,18 @@ import (
 
 // LocateResult describes the answer that a client would get, with the reasons for it.
 type LocateResult struct {
-	Address   string       `json:"address"`
-	Location  geo.Location `json:"place"`
-	Network   string       `json:"network"` // the prefix to which the location applies
-	Name      string       `json:"name"`
-	Scope     int          `json:"scope"` // scope prefix length for a query with this client subnet
-	TTL       int          `json:"ttl"`
-	Addresses []string     `json:"addresses"`
-	Records   []string     `json:"records"` // the A, AAAA and HTTPS records that would be served
-	Down      bool         `json:"down"`    // no node was eligible, so when_down applied
-	Reasons   []Reason     `json:"reasons"`
+	Address  string       `json:"address"` // The client's address.
+	Location geo.Location `json:"place"`   // The client's location, as far as it is known.
+	Network  string       `json:"network"` // The network that this location applies to.
+	Name     string       `json:"name"`    // The dynamic name.
+	// Scope prefix length of the answer (RFC 7871).
+	Scope int `json:"scope" jsonschema:"maximum=128,minimum=0"`
+	// TTL in seconds.
+	TTL       int      `json:"ttl" jsonschema:"minimum=0"`
+	Addresses []string `json:"addresses"` // An address of a node.
+	Records   []string `json:"records"`   // An answer record in zone file syntax.
+	Down      bool     `json:"down"`      // No node was available, so the name's when_down policy was applied.
+	Reasons   []Reason `json:"reasons"`
 }
 
 // Locate explains the answer that a client, given as an address or a network, would get for a dynamic

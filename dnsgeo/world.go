@@ -13,31 +13,31 @@ import (
 // World is the assignment of countries to PoPs for one name.
 type World struct {
 	Name      string         `json:"name"`
-	Names     []string       `json:"names"` // dynamic names, at most worldNamesMax
-	Sites     []WorldSite    `json:"sites"`
+	Names     []string       `json:"names"` // The first 100 dynamic names.
+	Sites     []WorldSite    `json:"sites"` // The PoPs of the name.
 	Countries []WorldCountry `json:"countries"`
-	Warnings  []string       `json:"warnings,omitempty"`
+	Warnings  []string       `json:"warnings,omitempty"` // Warnings about the DNS configuration.
 }
 
 // WorldSite is a PoP that serves the name.
 type WorldSite struct {
 	Name      string     `json:"name"`
 	Point     *geo.Point `json:"point,omitempty"`
-	Available bool       `json:"available"` // at least one of its nodes is eligible for answers
-	Countries int        `json:"countries"`
-	// Answers counts the answers whose first node is in this PoP, across all names.
+	Available bool       `json:"available"` // Whether one of its nodes may be in answers.
+	Countries int        `json:"countries"` // How many countries get it.
+	// Answers that began with it, for all names, summed over the name servers in the cluster since each started.
 	Answers uint64 `json:"answers"`
 }
 
 // WorldCountry is a country and the PoP of a client at its centre of population.
 type WorldCountry struct {
-	Code      string    `json:"code"`
+	Code      string    `json:"code"` // ISO 3166-1 alpha-2.
 	Name      string    `json:"name"`
 	Continent string    `json:"continent"`
 	Point     geo.Point `json:"point"`
-	// Site is empty if no node is available, or if a hash of the client's network decides.
+	// Its PoP; absent if no node is available, or if a hash of the client's network decides.
 	Site   string `json:"site,omitempty"`
-	Reason string `json:"reason"`
+	Reason string `json:"reason"` // The distance, gateways and override, in words.
 }
 
 const worldNamesMax = 100

@@ -75,18 +75,17 @@ func (c *Change) dropsOldVersions() bool { return c.Forget || c.Action == Forget
 // Receipt is the result of a change that went live.
 type Receipt struct {
 	Host    string   `json:"host"`
-	Version *Version `json:"version,omitempty"` // live now; nil after Remove
-	// Retained counts the files of earlier versions that are still served. The last one expires at
-	// RetainedUntil.
+	Version *Version `json:"version,omitempty"` // The live version. Absent after a removal.
+	// Files of earlier versions that are still served.
 	Retained      int       `json:"retained"`
 	RetainedUntil time.Time `json:"retained_until,omitzero"`
-	// Converged is true if no node is Pending.
+	// No node is pending.
 	Converged bool         `json:"converged"`
 	Nodes     []NodeResult `json:"nodes"`
 	Note      string       `json:"note,omitempty"`
-	// Expires is when a preview is deleted. It is zero for other sites.
+	// When a preview is deleted. Other sites have none.
 	Expires time.Time `json:"expires,omitzero"`
-	// ImagePreload is the ID of the preload that converts the new images, if the API has started one.
+	// The ID of the preload that converts the new images of a publish, if there are any.
 	ImagePreload string `json:"image_preload,omitempty"`
 	Omitted
 	rules.Report
@@ -95,7 +94,7 @@ type Receipt struct {
 // NodeResult reports whether a node has applied a change.
 type NodeResult struct {
 	Name   string `json:"name"`
-	State  string `json:"state"`
+	State  string `json:"state" jsonschema:"enum=applied,enum=pending,enum=away"`
 	Detail string `json:"detail,omitempty"`
 }
 

@@ -28,7 +28,7 @@ type Listing struct {
 
 // Omitted lists the skipped files and directories.
 type Omitted struct {
-	Skipped      []Skipped `json:"skipped,omitempty"` // at most skippedMax entries
+	Skipped      []Skipped `json:"skipped,omitempty"` // The first 1,000 skipped entries.
 	SkippedTotal int       `json:"skipped_total,omitempty"`
 }
 

@@ -64,8 +64,9 @@ func (i *Incarnation) UnmarshalText(text []byte) error {
 // EntryID identifies an entry across the cluster, by the log that first recorded it and its number
 // there. Numbers start at 1 and have no gaps.
 type EntryID struct {
+	// ID of the purge log that first recorded the purge. A node has a new one after each start.
 	Log    Incarnation `json:"log"`
-	Number uint64      `json:"number"`
+	Number uint64      `json:"number"` // The purge's position in that log.
 }
 
 // Entry is a purge as stored in the log.

@@ -28,7 +28,7 @@ const (
 // Event is a change to a node or the cluster.
 type Event struct {
 	Time   time.Time `json:"time"`
-	Kind   EventKind `json:"kind"`
+	Kind   EventKind `json:"kind"` // start, reload, purge or measure. Later releases may add kinds.
 	What   string    `json:"what"`
 	Detail string    `json:"detail,omitempty"`
 	Nodes  []string  `json:"nodes"`

@@ -20,7 +20,7 @@ const (
 // Row is a line of a top list. Count is in bytes for the lists of bytes, and otherwise in requests.
 type Row struct {
 	Key    string `json:"key"`
-	Count  uint64 `json:"count"`
+	Count  uint64 `json:"count"` // Bytes in the lists bytes and client-bytes, otherwise requests. An estimate.
 	Scheme string `json:"scheme,omitempty"`
 	Why    string `json:"why,omitempty"`
 }

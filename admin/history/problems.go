@@ -21,13 +21,16 @@ const (
 
 // Problem is a view.Problem with the times at which it was first and last seen.
 type Problem struct {
-	Code     string    `json:"code,omitempty"`
+	// Names the kind of problem, and never changes. The manual lists the codes. It is absent only if a problem of an
+	// older release has an unknown title.
+	Code string `json:"code,omitempty"`
+	// What the problem is about, such as an origin and its endpoint. With code, it identifies the problem.
 	Subjects []string  `json:"subjects,omitempty"`
 	Level    string    `json:"level"`
 	What     string    `json:"what"`
 	Detail   string    `json:"detail,omitempty"`
-	Since    time.Time `json:"since"`
-	Until    time.Time `json:"until"`
+	Since    time.Time `json:"since"` // When it was first seen in the period.
+	Until    time.Time `json:"until"` // When it was last seen in the period.
 	Ongoing  bool      `json:"ongoing,omitempty"`
 	Nodes    []string  `json:"nodes"`
 }

@@ -19,7 +19,7 @@ type Counts struct {
 	Hits         uint64 `json:"hits"`
 	ClientErrors uint64 `json:"status_4xx"`
 	ServerErrors uint64 `json:"status_5xx"`
-	Bytes        uint64 `json:"bytes"`
+	Bytes        uint64 `json:"bytes"` // Body bytes sent to clients.
 }
 
 func (c *Counts) add(d Counts) {
@@ -37,7 +37,7 @@ func (c Counts) fraction(n, of uint64) Counts {
 
 // Host is the traffic of a configured host under its first name, or under "" that of unknown hosts.
 type Host struct {
-	Name string `json:"name"`
+	Name string `json:"name"` // The host's first configured name; empty for unknown hosts.
 	Counts
 }
 

@@ -15,22 +15,26 @@ var protocol = cluster.Protocol{Name: "edge-history/1", RequestBytesMax: 512 << 
 
 // Report is the history of all nodes that answered.
 type Report struct {
-	// Since and Until are the period of the totals: that of the query, extended to whole records.
+	// Start of the totals: that of the query, extended to whole records.
 	Since time.Time `json:"since"`
 	Until time.Time `json:"until"`
 	Counts
-	// PeerBytes counts the body bytes sent to other nodes, which Bytes does not include.
-	PeerBytes uint64           `json:"peer_bytes"`
-	Hosts     []Host           `json:"hosts"`
-	Nodes     []Node           `json:"nodes"`
-	Series    Series           `json:"series"`
-	Top       map[string][]Row `json:"top"`
-	// Origins is nil for one host, and for a token that is limited to hosts. It is too low if there are OriginGaps.
-	Origins    []Origin    `json:"origins,omitzero"`
+	// Body bytes sent to other nodes. 0 with host, or for a token that is limited to hosts.
+	PeerBytes uint64 `json:"peer_bytes"`
+	Hosts     []Host `json:"hosts"`
+	Nodes     []Node `json:"nodes"`
+	// Up to 400 equal steps. A day that is reduced to its totals is spread evenly.
+	Series Series           `json:"series"`
+	Top    map[string][]Row `json:"top"`
+	// What all nodes fetched from each origin; too low if there are gaps. Absent with host, and for a token that is
+	// limited to hosts.
+	Origins []Origin `json:"origins,omitzero"`
+	// The nodes whose figures are missing from origins for some or all of the time between since and until.
 	OriginGaps []OriginGap `json:"origin_gaps,omitempty"`
-	// Problems and Events are nil for a token that is limited to hosts.
+	// Oldest first. Absent for a token that is limited to hosts.
 	Problems []Problem `json:"problems,omitzero"`
-	Events   []Event   `json:"events,omitzero"`
+	// What changed, oldest first. Absent for a token that is limited to hosts.
+	Events []Event `json:"events,omitzero"`
 }
 
 // Series is the traffic in equal steps.
@@ -43,14 +47,15 @@ type Series struct {
 // Node is one node's part of a Report.
 type Node struct {
 	Name string `json:"name"`
-	// Missing is why the node is not included. Unreadable counts the records that it had to skip.
+	// Why the node is not included.
 	Missing    string `json:"missing,omitempty"`
-	Unreadable uint64 `json:"unreadable_records,omitempty"`
-	// RecordsSince is the start of the node's first record, if the period begins earlier.
+	Unreadable uint64 `json:"unreadable_records,omitempty"` // Records that the node had to skip.
+	// The start of the node's first record, if the period begins earlier.
 	RecordsSince time.Time `json:"records_since,omitzero"`
 	Counts
+	// Body bytes sent to other nodes. 0 with host, or for a token that is limited to hosts.
 	PeerBytes uint64 `json:"peer_bytes"`
-	Hosts     []Host `json:"hosts,omitempty"`
+	Hosts     []Host `json:"hosts,omitempty"` // Only with by_node.
 }
 
 // Report queries all nodes and adds up their answers. The times of q must come from Period.Resolve.

@@ -23,13 +23,13 @@ const concurrentExplainsMax = 8
 
 // ExplainQuery describes a request.
 type ExplainQuery struct {
-	// URL may omit the scheme. A node then assumes https if it has an HTTPS listener.
+	// The URL. Without a scheme, a node assumes https if it has an HTTPS listener.
 	URL string `json:"url"`
-	// Method is GET by default.
+	// Default GET.
 	Method string `json:"method,omitempty"`
-	// Headers are lines like "Name: value".
+	// Header lines such as "Name: value".
 	Headers []string `json:"headers,omitempty"`
-	// Client is the address that the request comes from, for rules and access lists.
+	// The client address, used by rules and access lists.
 	Client string `json:"client,omitempty"`
 }
 
@@ -81,8 +81,8 @@ func (q *ExplainQuery) Parse() (p ParsedQuery, err error) {
 
 // Explanation describes how each node would handle a request.
 type Explanation struct {
-	// Summary is the result from the node with the newest copy. If none has a copy, it is from a node that
-	// knows why, or else from the local node.
+	// The explanation of the node with the newest copy, or else of a node that knows why, or else of the node that
+	// handled this call.
 	Summary NodeExplanation   `json:"summary"`
 	Nodes   []NodeExplanation `json:"nodes"`
 }
@@ -90,43 +90,43 @@ type Explanation struct {
 // NodeExplanation describes how one node would handle a request.
 type NodeExplanation struct {
 	Node string `json:"node"`
-	// Hit reports whether the request would be a cache hit. Action describes the outcome in words.
+	// The request would be a cache hit. The action field describes the handling in words.
 	Hit    bool   `json:"hit"`
 	Action string `json:"action"`
 	Why    string `json:"why,omitempty"`
-	// Reason is the token behind Why, if it has one. Remedy says how to get hits.
+	// The keyword behind why, as in Cache-Status.
 	Reason string `json:"reason,omitempty"`
-	Remedy string `json:"remedy,omitempty"`
-	// SeenAt and LastStatus are set if Why rests on a recorded request.
+	Remedy string `json:"remedy,omitempty"` // How to get hits, in words.
+	// The end of the recorded request on which why rests.
 	SeenAt     time.Time `json:"seen_at,omitzero"`
-	LastStatus int       `json:"last_status,omitempty"`
+	LastStatus int       `json:"last_status,omitempty"` // The status of that request.
 	URL        string    `json:"url,omitempty"`
 	Route      string    `json:"route,omitempty"`
 	Origin     string    `json:"origin,omitempty"`
-	// Status is set if edge responds itself, and Location if that response is a redirect.
+	// The status, if edge responds itself. If that response is a redirect, location is set too.
 	Status   int    `json:"status,omitempty"`
-	Location string `json:"location,omitempty"`
-	// Target is the path and query that Origin is asked for. Bypass is set if a setting or measure bypasses the cache.
+	Location string `json:"location,omitempty"` // The Location header, if edge responds itself with a redirect.
+	// The path and query that the origin is asked for.
 	Target string `json:"target,omitempty"`
-	Bypass bool   `json:"bypass,omitempty"`
-	// Headers has the lines, like "name: value", that the configuration gives to a 200 response without any of its own.
+	Bypass bool   `json:"bypass,omitempty"` // A setting or a measure makes the request bypass the cache.
+	// The header lines that the configuration gives to a 200 response without any of its own.
 	Headers []string `json:"headers,omitempty"`
-	// Requires lists the credentials that were not checked. Only the explanation of a file has it.
+	// The credentials that were not checked. Only edge explain --config sets it.
 	Requires []string `json:"requires,omitempty"`
-	// Rules lists the matching route and rules, each with its position in the configuration.
+	// The matching host, routes and rules, each with its file and line.
 	Rules []string `json:"rules,omitempty"`
-	// Note points to a copy that a slightly different request would get, or to the cause of a redirect loop.
+	// Points to a stored copy under the other scheme, to a way to cache the URL, or to the cause of a redirect loop.
 	Note string `json:"note,omitempty"`
-	// Image says which converted copy of an image the request gets, or why none.
+	// Which converted copy of an image the request gets, or why none.
 	Image string `json:"image,omitempty"`
-	// Prefetch says whether the page gets speculation rules, and if not, why. It is "" if the host prefetches nowhere.
+	// Whether the page gets speculation rules, and if not, why. Absent if the host prefetches nowhere.
 	Prefetch string `json:"prefetch,omitempty"`
-	// Key has the lines of the cache key.
+	// The lines of the cache key.
 	Key []string `json:"key,omitempty"`
-	// Vary lists the request headers that select a variant.
+	// The request headers that select a cached variant.
 	Vary []string    `json:"vary,omitempty"`
 	Copy *StoredCopy `json:"copy,omitempty"`
-	// Purges lists the purges that matched the URL, newest first. It is set only in the summary.
+	// Purges that matched the URL, newest first. Only in the summary.
 	Purges []Purge `json:"purges,omitempty"`
 }
 
@@ -143,9 +143,11 @@ type StoredCopy struct {
 	ETag         string   `json:"etag,omitempty"`
 	Groups       []string `json:"groups,omitempty"`
 
-	StaleWhileRevalidate int64  `json:"stale_while_revalidate,omitempty"`
-	StaleIfError         int64  `json:"stale_if_error,omitempty"`
-	WhyNoStaleIfError    string `json:"why_no_stale_if_error,omitempty"`
+	// Seconds after the TTL in which the copy is served during revalidation.
+	StaleWhileRevalidate int64 `json:"stale_while_revalidate,omitempty"`
+	// Seconds after the TTL in which the copy is served while the origin fails.
+	StaleIfError      int64  `json:"stale_if_error,omitempty"`
+	WhyNoStaleIfError string `json:"why_no_stale_if_error,omitempty"`
 }
 
 // Purge is a purge that matched a URL.

@@ -207,16 +207,17 @@ func (t *topLists) decay() {
 
 // Row is a line of a top list.
 type Row struct {
-	// Key is host and path, or a reason, client, user agent or referrer.
+	// Host and path, or a reason, client, user agent or referrer.
 	Key string `json:"key"`
-	// Scheme is the scheme of the latest request. It is set only in lists of paths.
+	// Scheme of the latest request, in lists of paths.
 	Scheme string `json:"scheme,omitempty"`
-	// PerMinute is the rate of the list's quantity: requests, fetches, bytes or errors.
+	// The list's measure per minute: requests, fetches, bytes or errors.
 	PerMinute float64 `json:"per_minute"`
-	// Requests is the path's requests per minute, HitRatio the fraction that were hits, and SharedRatio the
-	// fraction that shared another request's fetch.
-	Requests    float64 `json:"requests,omitempty"`
-	HitRatio    float64 `json:"hit_ratio"`
+	// The path's requests per minute. hit_ratio is the share that were hits, and shared_ratio the share that used
+	// another request's fetch.
+	Requests float64 `json:"requests,omitempty"`
+	HitRatio float64 `json:"hit_ratio"`
+	// The share of requests that were served from another request's fetch. hit_ratio excludes them.
 	SharedRatio float64 `json:"shared_ratio"`
 	FetchMS     float64 `json:"fetch_ms,omitempty"`
 	Why         string  `json:"why,omitempty"`

@@ -58,11 +58,11 @@ type Member struct {
 	Self  bool   `json:"self,omitempty"`
 	Site  string `json:"site,omitempty"`
 	Place *Place `json:"place,omitempty"`
-	// Out reports whether an operator has taken the node out of DNS.
+	// An operator has removed the node from DNS.
 	Out bool `json:"out,omitempty"`
-	// Missing is why the node's data is absent: "unreachable", "left", "older version" or "no answer".
+	// Why the node's data is missing: unreachable, left, older version or no answer.
 	Missing string `json:"missing,omitempty"`
-	// LeftAt is when the node left, if it has.
+	// When the node was stopped, if it has left.
 	LeftAt time.Time `json:"left_at,omitzero"`
 }
 

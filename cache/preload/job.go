@@ -35,16 +35,16 @@ const (
 // Receipt is the progress or the result of a job.
 type Receipt struct {
 	ID       string    `json:"id"`
-	Actor    string    `json:"actor"`
-	State    State     `json:"state"`
-	Error    string    `json:"error,omitempty"`
+	Actor    string    `json:"actor"` // Name of the token.
+	State    State     `json:"state" jsonschema:"enum=reading,enum=fetching,enum=done,enum=stopped"`
+	Error    string    `json:"error,omitempty"` // Why the whole preload stopped.
 	Started  time.Time `json:"started"`
 	Finished time.Time `json:"finished,omitzero"`
-	URLs     int       `json:"urls"`
+	URLs     int       `json:"urls"` // Distinct URLs found.
 	Sites    []Site    `json:"sites"`
-	// Failed counts all failures; Failures has the first 100.
+	// Total number of failures.
 	Failed   int       `json:"failed"`
-	Failures []Failure `json:"failures"`
+	Failures []Failure `json:"failures"` // The first 100 failures.
 }
 
 // Ended reports whether the receipt is final.
@@ -52,14 +52,15 @@ func (r Receipt) Ended() bool { return !r.Finished.IsZero() }
 
 // Site counts the URLs of a job in one site.
 type Site struct {
-	Name   string `json:"name"`
+	Name   string `json:"name"` // The PoP's name; empty for nodes without cluster.site.
 	Stored int    `json:"stored"`
-	Cached int    `json:"cached"` // already in the cache
+	Cached int    `json:"cached"` // URLs that were already cached.
 	Failed int    `json:"failed"`
 	Bytes  int64  `json:"bytes"`
-	Error  string `json:"error,omitempty"` // why the site stopped early
+	Error  string `json:"error,omitempty"` // Why the PoP stopped early.
 
-	ImageCopies cache.ImageCopies `json:"image_copies,omitzero"` // on all nodes together
+	// The converted copies of images on all nodes of the PoP. Absent if there are none.
+	ImageCopies cache.ImageCopies `json:"image_copies,omitzero"`
 }
 
 // Failure is a URL that was not preloaded, or a node that was left out.

@@ -188,15 +188,15 @@ func (t *Table) countMemory(ctx context.Context) error {
 // Count is the number of stored responses that a purge matched. Each variant counts; slices and compressed
 // copies do not.
 type Count struct {
-	// Memory counts the matching responses in memory; for a soft purge, only those that it made stale.
-	// Each response counts for one purge only. The count is exact if MemoryCounted is set.
-	Memory int64 `json:"memory"`
-	// Disk counts responses only on disk. Until Counted, it is the larger of an estimate from memory and
-	// the number found so far.
-	Disk int64 `json:"disk"`
-	// MemoryCounted is set when memory has been walked, and Counted when the sweep is complete.
+	// Matching responses in memory; for a soft purge, only those that it made stale. Each response counts for one purge
+	// only. Exact once memory_counted is true.
+	Memory int64 `json:"memory" jsonschema:"minimum=0"`
+	// Matching responses that are only on disk. Until counted is true, the larger of an estimate and the number found
+	// so far.
+	Disk int64 `json:"disk" jsonschema:"minimum=0"`
+	// The sweep of the memory tier is complete.
 	MemoryCounted bool `json:"memory_counted"`
-	Counted       bool `json:"counted"`
+	Counted       bool `json:"counted"` // The sweep is complete, and all counts are exact.
 }
 
 // PurgeCount returns an order's matches so far. It reports false if the order is unknown or too old.

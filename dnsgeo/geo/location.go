@@ -13,17 +13,16 @@ import (
 
 // Location describes where a client is, as far as that is known. The zero value is an unknown location.
 type Location struct {
-	Country   string `json:"country,omitempty"`   // ISO 3166-1 alpha-2
-	Continent string `json:"continent,omitempty"` // AF, AN, AS, EU, NA, OC, SA
-	ASN       uint32 `json:"asn,omitempty"`
+	Country   string `json:"country,omitempty"`   // ISO 3166-1 alpha-2.
+	Continent string `json:"continent,omitempty"` // AF, AN, AS, EU, NA, OC or SA.
+	ASN       uint32 `json:"asn,omitempty"`       // Autonomous system number.
 	Point     Point  `json:"point"`
-	HasPoint  bool   `json:"has_point"`
-	Site      string `json:"site,omitempty"`   // the PoP that the operator's map names
-	Source    string `json:"source,omitempty"` // map, database, builtin, or "" if unknown
-	// Prefer lists the PoPs that the operator prefers for the location, best first. PreferBy is
-	// the reason, such as "its country". A Locator sets them only from the map.
+	HasPoint  bool   `json:"has_point"`        // Whether point is known.
+	Site      string `json:"site,omitempty"`   // The PoP assigned by the map file.
+	Source    string `json:"source,omitempty"` // map, database or builtin; absent if the location is unknown.
+	// The PoPs that the operator prefers for the location, best first. A locator takes them only from the map file.
 	Prefer   []string `json:"prefer,omitempty"`
-	PreferBy string   `json:"prefer_by,omitempty"`
+	PreferBy string   `json:"prefer_by,omitempty"` // What the preference is based on, such as the client's country.
 }
 
 // unknownLocation is the result of a source that has no entry for an address.

@@ -39,26 +39,26 @@ const (
 
 // Target identifies a measure by its kind and the requests that it applies to. An empty field matches all.
 type Target struct {
-	Kind   Kind   `json:"kind"`
-	Host   string `json:"host,omitempty"`
-	Client string `json:"client,omitempty"` // an address or network
-	Agent  string `json:"agent,omitempty"`  // a pattern for User-Agent
+	Kind   Kind   `json:"kind" jsonschema:"enum=block,enum=maintenance,enum=bypass"`
+	Host   string `json:"host,omitempty"`   // One name. A block without it applies to all hosts.
+	Client string `json:"client,omitempty"` // The address or network to block.
+	Agent  string `json:"agent,omitempty"`  // The User-Agent to block; * stands for any text.
 }
 
 // Order starts, replaces or ends the measure with its Target.
 type Order struct {
 	Target
-	Except string `json:"except,omitempty"` // an address or network that is exempt
-	For    string `json:"for,omitempty"`
+	Except string `json:"except,omitempty"` // An address or network that is exempt.
+	For    string `json:"for,omitempty"`    // A duration from 1s to 168h. Required unless end is true.
 	End    bool   `json:"end,omitempty"`
 }
 
 // Measure is an accepted Order. It is stored and replicated in JSON.
 type Measure struct {
 	Target
-	Except  string    `json:"except,omitempty"`
+	Except  string    `json:"except,omitempty"` // An address or network that is exempt.
 	Expires time.Time `json:"expires"`
-	By      string    `json:"by"` // the token's name
+	By      string    `json:"by"` // The token's name.
 }
 
 // String describes m without its expiry.

@@ -27,31 +27,30 @@ const (
 // Status describes the certificate that a node serves for a name.
 type Status struct {
 	Name   string `json:"name"`
-	Source Source `json:"source"`
-	// Serial, Issuer and Expires are empty if there is no certificate.
+	Source Source `json:"source" jsonschema:"enum=acme,enum=file,enum=development"`
+	// Hexadecimal serial number. Absent, like issuer and expires, if there is no certificate.
 	Serial  string    `json:"serial,omitempty"`
 	Issuer  string    `json:"issuer,omitempty"`
 	Expires time.Time `json:"expires,omitzero"`
-	// LastError is the error of the last attempt by any node, if it failed.
+	// Why the last attempt of any node failed.
 	LastError string `json:"last_error,omitempty"`
-	// NextAttempt is the time of the next retry, or the latest renewal time. It is zero for files, and
-	// until the first attempt has ended.
+	// The next retry, or the latest time of renewal. Absent for files, and until the first attempt has ended.
 	NextAttempt time.Time `json:"next_attempt,omitzero"`
 }
 
 // Entry is a certificate, or a name without one, and the nodes that report it.
 type Entry struct {
 	Status
-	Nodes []string `json:"nodes"`
+	Nodes []string `json:"nodes"` // In lists: the nodes that serve this certificate or, without serial, lack one.
 }
 
 // List is the state of the cluster's certificates.
 type List struct {
-	// Certificates lists failing names first, then the others by expiry.
+	// Failing names first, then the others by expiry.
 	Certificates []Entry `json:"certificates"`
-	// Total is the number of certificates before the list is truncated.
+	// The number of entries before the limit.
 	Total int `json:"total"`
-	// Unavailable gives the reason for each live node that is not included.
+	// Live nodes that are not included, with the reason.
 	Unavailable map[string]string `json:"unavailable,omitempty"`
 }
 
