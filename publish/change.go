@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/text/unicode/norm"
 
+	"edgecdn/internal/wait"
 	"edgecdn/publish/rules"
 )
 
@@ -150,7 +151,7 @@ func (s *Site) verifyReusedBlobs(ctx context.Context, hashes []Hash) {
 // awaitCluster gives a node that has just started a moment to find its cluster.
 func (s *Sites) awaitCluster(ctx context.Context) {
 	<-s.joinDone
-	for s.node.Cluster != nil && s.node.Cluster.Searching() && time.Since(s.openedAt) < 2*joinTimeout && pause(ctx, pollInterval) {
+	for s.node.Cluster != nil && s.node.Cluster.Searching() && time.Since(s.openedAt) < 2*joinTimeout && wait.For(ctx, pollInterval) {
 	}
 }
 

@@ -157,13 +157,13 @@ type slowConn struct {
 }
 
 func (c *slowConn) Write(p []byte) (int, error) {
-	pause(c.ctx, 5*time.Millisecond)
+	wait.For(c.ctx, 5*time.Millisecond)
 	return c.Conn.Write(p)
 }
 
 func (c *slowConn) Read(p []byte) (int, error) {
 	if c.inFile {
-		pause(c.ctx, 400*time.Millisecond)
+		wait.For(c.ctx, 400*time.Millisecond)
 	}
 	n, err := c.Conn.Read(p[:min(len(p), 1024)])
 	c.inFile = bytes.Contains(p[:n], []byte("ustar"))

@@ -15,6 +15,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"edgecdn/internal/wait"
 )
 
 const (
@@ -30,21 +32,11 @@ const (
 func (s *Sites) join(ctx context.Context) {
 	deadline := time.Now().Add(joinTimeout)
 	for len(s.sourcePeers("")) == 0 && (s.node.Cluster.Searching() || len(s.peers()) > 0) && time.Now().Before(deadline) {
-		if !pause(ctx, pollInterval) {
+		if !wait.For(ctx, pollInterval) {
 			return
 		}
 	}
 	s.refreshHeads()
-}
-
-// pause sleeps for d, and returns false if ctx ends first.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
 }
 
 // refreshHeads fetches the current heads of all reachable peers, and returns the peers that responded.

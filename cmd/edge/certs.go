@@ -12,7 +12,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"edgecdn/server/certs"
@@ -59,7 +58,7 @@ func (f nodeFlags) certificates(name string) (list certs.List, err error) {
 }
 
 func printCertificates(stdout io.Writer, list certs.List) error {
-	table := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
+	table := newColumns(stdout)
 	if len(list.Certificates) == 0 {
 		fmt.Fprintln(table, "No certificates.")
 	} else {

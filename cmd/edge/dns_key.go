@@ -6,7 +6,6 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"text/tabwriter"
 	"time"
 
 	"edgecdn/dnsgeo"
@@ -85,7 +84,7 @@ func (c *dnsKeyListCmd) run(stdout io.Writer) error {
 	if err != nil {
 		return err
 	}
-	w := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
+	w := newColumns(stdout)
 	fmt.Fprintln(w, "TAG\tSIGNS\tCREATED\tDS")
 	for _, k := range keys {
 		signs := "no"

@@ -10,7 +10,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"edgecdn/admin"
@@ -52,7 +51,7 @@ func (c *dnsTXTListCmd) run(stdout io.Writer) error {
 	if c.JSON {
 		return nil
 	}
-	w := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
+	w := newColumns(stdout)
 	fmt.Fprintln(w, "NAME\tUNTIL\tVALUES")
 	for _, r := range list.Records {
 		fmt.Fprintf(w, "%s\t%s\t%q\n", r.Name, r.Expires.Format(time.RFC3339), r.Values)

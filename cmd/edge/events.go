@@ -41,7 +41,7 @@ func watchEvents[T any](f nodeFlags, path string, handle func(*T) bool) error {
 type tableWriter struct{ *tabwriter.Writer }
 
 func newTableWriter(w io.Writer) tableWriter {
-	return tableWriter{tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)}
+	return tableWriter{newColumns(w)}
 }
 
 // printRow prints a row; without cells, an empty line that starts a new table.
@@ -77,3 +77,6 @@ func shorten(text string, n int) string {
 	}
 	return text
 }
+
+// newColumns returns a writer that aligns cells which tabs separate.
+func newColumns(w io.Writer) *tabwriter.Writer { return tabwriter.NewWriter(w, 0, 0, 2, ' ', 0) }

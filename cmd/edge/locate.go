@@ -11,7 +11,6 @@ import (
 	"net/url"
 	"os"
 	"strings"
-	"text/tabwriter"
 
 	"edgecdn/config"
 	"edgecdn/dnsgeo"
@@ -127,7 +126,7 @@ func printDNSWarnings(warnings []string) {
 }
 
 func printPoPsByCountry(stdout io.Writer, world *dnsgeo.World) {
-	w := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
+	w := newColumns(stdout)
 	defer w.Flush()
 	fmt.Fprintf(w, "Answers for %s\n\nCODE\tCOUNTRY\tPOP\tWHY\n", world.Name)
 	for _, c := range world.Countries {
@@ -136,7 +135,7 @@ func printPoPsByCountry(stdout io.Writer, world *dnsgeo.World) {
 }
 
 func printLocation(stdout io.Writer, l *dnsgeo.LocateResult) {
-	w := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
+	w := newColumns(stdout)
 	defer w.Flush()
 	row := func(name, value string) { fmt.Fprintf(w, "%s\t%s\n", name, value) }
 	row("client", l.Address)

@@ -8,7 +8,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"edgecdn/admin"
@@ -63,7 +62,7 @@ func (c *nodesListCmd) run(stdout io.Writer) error {
 		_, err := fmt.Fprintln(stdout, "this node is not in a cluster: set cluster.listen to join one")
 		return err
 	}
-	w := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
+	w := newColumns(stdout)
 	fmt.Fprintln(w, "NODE\tSITE\tSTATUS\tPHASE\tSINCE\tADDRESS\tVERSION\tOPEN REQUESTS\tNOTES")
 	for _, n := range list.Nodes {
 		open := "-"

@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"os"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"edgecdn/admin"
@@ -65,7 +64,7 @@ func printOrigins(stdout io.Writer, origins []admin.Origin, now time.Time) {
 // was chosen.
 func printEndpoints(stdout io.Writer, endpoints []admin.Endpoint, countHeading string, now time.Time) {
 	var table strings.Builder
-	w := tabwriter.NewWriter(&table, 0, 0, 2, ' ', 0)
+	w := newColumns(&table)
 	fmt.Fprintln(w, "  endpoint\tpriority\tweight\tshare\thealth\tbreaker\tactive\t"+countHeading+"\tfailures\tlatency")
 	for _, e := range endpoints {
 		breaker := e.Breaker

@@ -14,7 +14,6 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
-	"text/tabwriter"
 	"time"
 
 	"edgecdn/cache/preload"
@@ -160,7 +159,7 @@ func (f *nodeFlags) followPreload(interrupted context.Context, receipt *preload.
 
 func preloadTable(r *preload.Receipt) string {
 	var b strings.Builder
-	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
+	w := newColumns(&b)
 	hasImages := slices.ContainsFunc(r.Sites, func(s preload.Site) bool {
 		return s.ImageCopies.Stored+s.ImageCopies.Missing > 0
 	})

@@ -15,7 +15,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"edgecdn/admin"
@@ -253,7 +252,7 @@ func (c *publishCmd) upload(dir fs.FS, files []publish.File, missing []publish.H
 }
 
 func printSiteReceipt(stdout io.Writer, r *publish.Receipt) error {
-	w := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
+	w := newColumns(stdout)
 	if v := r.Version; v != nil {
 		fmt.Fprintf(w, "%s: version %s is live, %s, %s\n", r.Host, v.ID.Short(), pluralize(int64(v.Files), "file"), formatBytes(v.Bytes))
 	} else {
@@ -290,7 +289,7 @@ func (c *publishCmd) list(stdout io.Writer) error {
 		_, err := fmt.Fprintln(stdout, "nothing is published")
 		return err
 	}
-	w := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
+	w := newColumns(stdout)
 	fmt.Fprintln(w, "HOST\tVERSION\tSTATE\tPUBLISHED\tBY\tFILES\tSIZE")
 	for _, site := range list.Sites {
 		state := "live"

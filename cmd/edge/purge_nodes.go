@@ -7,7 +7,6 @@ import (
 	"io"
 	"maps"
 	"slices"
-	"text/tabwriter"
 
 	"edgecdn/purge"
 )
@@ -35,7 +34,7 @@ func (all *purgeNodes) add(nodes []purge.Node) {
 }
 
 func (all purgeNodes) print(w io.Writer) error {
-	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	table := newColumns(w)
 	fmt.Fprintln(table, "\nNODE\tSTATE\tSINCE (NODE'S CLOCK)")
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		n, at := all[name], "-"

@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"os"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"edgecdn/admin"
@@ -107,7 +106,7 @@ func printStatus(stdout io.Writer, st *admin.Status) {
 		printMeasures(stdout, st.Temporary)
 		fmt.Fprintln(stdout)
 	}
-	w := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
+	w := newColumns(stdout)
 	defer w.Flush()
 	row := func(name, value string) { fmt.Fprintf(w, "%s\t%s\n", name, value) }
 	row("phase", st.Phase)

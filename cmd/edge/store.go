@@ -12,7 +12,6 @@ import (
 	"path/filepath"
 	"strconv"
 	"syscall"
-	"text/tabwriter"
 	"time"
 
 	"edgecdn/cache/store"
@@ -121,7 +120,7 @@ func (c *storeStatCmd) Help() string {
 func (c *storeStatCmd) Run() error { return c.run(os.Stdout) }
 
 func (c *storeStatCmd) run(stdout io.Writer) error {
-	w := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
+	w := newColumns(stdout)
 	for _, dir := range c.directories() {
 		i, err := store.Inspect(dir)
 		if err != nil {

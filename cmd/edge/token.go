@@ -12,7 +12,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"edgecdn/admin"
@@ -161,7 +160,7 @@ func (c *tokenListCmd) run(stdout io.Writer) error {
 	if c.JSON {
 		return nil
 	}
-	w := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
+	w := newColumns(stdout)
 	fmt.Fprintln(w, "NAME\tSTATE\tSCOPES\tHOSTS\tEXPIRES\tLAST USED\tFROM")
 	for _, t := range list.Tokens {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", t.Name, t.State, strings.Join(t.Scopes, " "),

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"edgecdn/internal/share"
+	"edgecdn/internal/wait"
 )
 
 const (
@@ -159,7 +160,7 @@ func (h *hub[H]) run(ctx context.Context, open Opener[H]) {
 		}
 		h.stats.Streams.Add(-1)
 	case errors.Is(err, ErrNotShareable):
-		sleep(ctx, hubLinger)
+		wait.For(ctx, hubLinger)
 	}
 	h.hubs.mu.Lock()
 	h.remove()
@@ -181,7 +182,7 @@ func (h *hub[H]) read(body io.ReadCloser) (again bool) {
 // reconnect reopens the stream, as an EventSource does. It returns nil if it gives up.
 func (h *hub[H]) reconnect(ctx context.Context, open Opener[H]) io.ReadCloser {
 	for range reconnectsMax {
-		if !sleep(ctx, min(max(cmp.Or(h.retryDelay, retryDefault), retryMin), retryMax)) {
+		if !wait.For(ctx, min(max(cmp.Or(h.retryDelay, retryDefault), retryMin), retryMax)) {
 			break
 		}
 		h.stats.Reconnects.Add(1)
@@ -190,15 +191,6 @@ func (h *hub[H]) reconnect(ctx context.Context, open Opener[H]) io.ReadCloser {
 		}
 	}
 	return nil
-}
-
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 // eventSplitter is a writer that adds each complete event or comment to a buffer.

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/mholt/acmez/v3/acme"
+
+	"edgecdn/internal/wait"
 )
 
 const (
@@ -27,10 +29,10 @@ type ariState struct {
 }
 
 func (m *Manager) runARIPoller(ctx context.Context) {
-	for sleepContext(ctx, ariScanInterval) {
+	for wait.For(ctx, ariScanInterval) {
 		s, warned := m.settings.Load(), false
 		for _, r := range m.dueForARI(s) {
-			if !sleepContext(ctx, ariSpacing) || m.settings.Load() != s {
+			if !wait.For(ctx, ariSpacing) || m.settings.Load() != s {
 				break
 			}
 			err := m.pollARI(ctx, s, r)
@@ -65,9 +67,9 @@ func (m *Manager) pollARI(ctx context.Context, s *settings, r *record) error {
 	ctx, cancel := context.WithTimeout(ctx, ariTimeout)
 	defer cancel()
 	info, err := m.ca.renewalInfo(ctx, s, r)
-	wait := ariInterval
+	delay := ariInterval
 	if info.RetryAfter != nil {
-		wait = min(max(time.Until(*info.RetryAfter), ariIntervalMin), ariIntervalMax)
+		delay = min(max(time.Until(*info.RetryAfter), ariIntervalMin), ariIntervalMax)
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -78,7 +80,7 @@ func (m *Manager) pollARI(ctx context.Context, s *settings, r *record) error {
 	if j.ari.revision == r.revision && (err != nil || info.SameWindow(j.ari.info)) {
 		info = j.ari.info // keep the random time already chosen in the window
 	}
-	j.ari = ariState{revision: r.revision, info: info, nextPoll: time.Now().Add(wait)}
+	j.ari = ariState{revision: r.revision, info: info, nextPoll: time.Now().Add(delay)}
 	if j.dueAt(s, r).Before(time.Now().Add(scanIntervalMax)) {
 		m.wake()
 	}

@@ -23,6 +23,7 @@ import (
 
 	"edgecdn/cluster"
 	"edgecdn/cluster/clustertest"
+	"edgecdn/internal/wait"
 )
 
 const (
@@ -214,7 +215,7 @@ func (n *simNode) issue(ctx context.Context, o *order) (*record, error) {
 		o.failedValidations, refuse = validationsPerOrder, refuseAll
 	}
 	n.testCluster.mu.Unlock()
-	if !sleepContext(ctx, 3*time.Second) {
+	if !wait.For(ctx, 3*time.Second) {
 		return nil, ctx.Err()
 	}
 	if o.name == n.testCluster.invalidName {

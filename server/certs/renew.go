@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/net/idna"
+
+	"edgecdn/internal/wait"
 )
 
 const (
@@ -103,7 +105,7 @@ func (m *Manager) revokeRefused(ctx context.Context, s *settings, k key, revocat
 // retryRevocations periodically revokes the certificates in m.pendingRevocations that are no longer
 // served.
 func (m *Manager) retryRevocations(ctx context.Context) {
-	for sleepContext(ctx, revokeRetryInterval) {
+	for wait.For(ctx, revokeRetryInterval) {
 		m.mu.Lock()
 		maps.DeleteFunc(m.pendingRevocations, func(r *record, _ *settings) bool { return !r.valid(time.Now()) })
 		pending := maps.Clone(m.pendingRevocations)

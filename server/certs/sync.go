@@ -14,6 +14,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"edgecdn/cluster"
+	"edgecdn/internal/wait"
 )
 
 const (
@@ -60,7 +61,7 @@ func (m *Manager) watchPeers(ctx context.Context) {
 	var syncs sync.WaitGroup
 	defer syncs.Wait()
 	started, wasReady := time.Now(), m.Ready()
-	for running := true; running; running = sleepContext(ctx, peerInterval) {
+	for running := true; running; running = wait.For(ctx, peerInterval) {
 		searching := m.node.Cluster.Searching() // read first: once it is false, the member list is complete
 		for name, p := range m.peersToSync() {
 			syncs.Go(func() {
