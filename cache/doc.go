@@ -9,8 +9,8 @@
 // # Parts
 //
 // The state of a Cache is in parts, such as objects and fillTable. A part owns its fields and its lock, and has no
-// pointer to the Cache. ARCHITECTURE.md says what each part may touch. An exchange is one client's request, and a
-// fill is one fetch for the store. Those two use all parts, and own nothing that outlives them.
+// pointer to the Cache. docs/internals/requests.md says what each part may touch. An exchange is one client's
+// request, and a fill is one fetch for the store. Those two use all parts, and own nothing that outlives them.
 //
 // # Order of locks
 //

@@ -111,7 +111,7 @@ func TestGuidesStayShort(t *testing.T) {
 // ARCHITECTURE.md is a map. Details belong in docs/internals.
 func TestArchitectureStaysShort(t *testing.T) {
 	t.Chdir(moduleRoot)
-	const wordsMax = 2550
+	const wordsMax = 2200
 	text, err := os.ReadFile("ARCHITECTURE.md")
 	if err != nil {
 		t.Fatal(err)
