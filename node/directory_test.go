@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"edgecdn/admin/view"
 	"edgecdn/internal/filechange"
 )
 
@@ -81,6 +82,17 @@ hosts:
 		t.Errorf("the server before the directory got %d of 5 requests", n)
 	}
 
+	query := view.ExplainQuery{URL: "http://files.test/1"}
+	if e := s.explainer().Explain(query); !e.Hit || e.Remedy != "" {
+		t.Errorf("an unchanged file is explained as %q, with the remedy %q, want a hit", e.Action, e.Remedy)
+	}
+	s.writeFiles("a/1=edited")
+	if s.explainer().Explain(query).Hit {
+		t.Error("an edited file is explained as a hit")
+	}
+
+	s.writeFiles("a/1")
+	s.awaitProof("files.test", "/1")
 	s.edit("/a}", "/b}")
 	s.expect("files.test", "GET /1 > 200 | saw b/1")
 }
