@@ -80,6 +80,21 @@ func TestResponseStartsWithALargeWindowOnlyWhileMemoryIsPlentiful(t *testing.T) 
 	}
 }
 
+func TestGRPCResponseStartsWithALargeWindow(t *testing.T) {
+	cfg, windows := windowOrigin(t)
+	f := newFixture(t, cfg)
+	r := f.request(t.Context(), http.MethodPost, "/", nil)
+	r.Header.Set("Content-Type", "application/grpc")
+	r.Header.Set("Te", "trailers")
+	resp, err := f.RoundTrip(r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	want(t, "the window", int(receive(t, "the window", windows)), machine.OriginWindow(f.memory))
+	resp.Body.Close()
+	want(t, "the promise after the end", f.grants.Load().Promised("o"), 0)
+}
+
 func TestResponseWindowGrowsByGrants(t *testing.T) {
 	cfg, windows := windowOrigin(t)
 	f := newFixture(t, cfg)

@@ -180,6 +180,19 @@ func openSocket(t *testing.T, l *testLedger) (s *Socket, option func(level, name
 	}
 }
 
+func TestLastingTransfersLeaveFirstGrantsToOthers(t *testing.T) {
+	l := newLedger(8000 * mib)
+	for range 1000 {
+		call := NewWindow(&l.Ledger, siteA, SmallWindow, 4*mib)
+		call.StartLasting(4 * mib)
+	}
+	if got := l.Promised("a"); got < 400*mib || got > 500*mib {
+		t.Errorf("%d MiB are promised, want nearly a sixteenth of 8000", got/mib)
+	}
+	fetch := NewWindow(&l.Ledger, siteA, SmallWindow, 4*mib)
+	want(t, "the first grant of another transfer", fetch.Start(4*mib), 4*mib-SmallWindow)
+}
+
 func TestSocketStartsLargeOnlyWhileMemoryIsPlentiful(t *testing.T) {
 	for free, isPlentiful := range map[int64]bool{100 * mib: false, 8000 * mib: true} {
 		l := newLedger(free)

@@ -18,8 +18,8 @@ const (
 	// the windows of long-lived exchanges, and the unsent data of closed sockets.
 	plentifulBytes = 512 << 20
 	// Grants take at most 1/growthDivisor of the memory. First grants stop at half of that, because they do not show that
-	// the transfer needs them.
-	growthDivisor, firstGrantDivisor = 4, 8
+	// the transfer needs them. Those that may last for hours stop at half again.
+	growthDivisor, firstGrantDivisor, lastingGrantDivisor = 4, 8, 16
 	// unmeasuredBytes are free until the first measurement. The rule multiplies them.
 	unmeasuredBytes = math.MaxInt / 16
 )

@@ -34,11 +34,16 @@ func NewWindow(l *Ledger, h Holder, size, sizeMax int) Window {
 func (w *Window) Size() int { return w.size }
 
 // Start makes the first grant if memory is plentiful. It returns by how much the window has grown toward size.
-func (w *Window) Start(size int) (growth int) {
+func (w *Window) Start(size int) (growth int) { return w.start(size, firstGrantDivisor) }
+
+// StartLasting is Start for a transfer that may be long-lived. It leaves half of the first grants to others.
+func (w *Window) StartLasting(size int) (growth int) { return w.start(size, lastingGrantDivisor) }
+
+func (w *Window) start(size, divisor int) (growth int) {
 	if !w.mayStart(size) {
 		return 0
 	}
-	return w.growTo(size, firstGrantDivisor)
+	return w.growTo(size, divisor)
 }
 
 func (w *Window) mayStart(size int) bool { return w.canGrowTo(size) && w.ledger.IsPlentiful() }
