@@ -38,7 +38,9 @@ func runConnectionShares(t *testing.T, program string) {
 		r.startNodes()
 		r.oracle.visitors = newComboVisitors(t, r.nodes)
 		page := neighbour.findScenarios(r.probeScenarios())[0]
-		page.await("no hit", func() bool { return page.send(guestC.withProtocol("h1")).isHit() })
+		for _, protocol := range []string{"h1", "h1s"} { // the floods must not reach the origin, which knows no such visitors
+			page.await("no hit", func() bool { return page.send(guestC.withProtocol(protocol)).isHit() })
+		}
 		n := r.nodes[0].node
 
 		for _, flood := range []connectionFlood{
