@@ -160,7 +160,7 @@ func TestAccessLogNeverBlocks(t *testing.T) {
 		for range 50 {
 			c.get(t, long)
 		}
-		return e.Stats().Gate.LogDropped.Load() > 0
+		return e.Stats().Gate.Log.Dropped.Load() > 0
 	})
 	if err := e.shutdown(); err != nil {
 		t.Error(err)

@@ -72,6 +72,7 @@ func (emit Emitter) Server(s *gate.Stats) {
 		emit.Gauge("edge_connections", "Open client connections.", float64(s.ConnectionsOpen[p].Load()), admin.Label{Name: "protocol", Value: protocolNames[p]})
 	}
 	emit.longLived(s)
+	emit.Tagged(&s.Log)
 	emit.shares(SharedHandlers, &s.HandlerShares)
 	emit.shares(SharedLasting, &s.LastingShares)
 	emit.shareRefusals(SharedConnections, s.ConnectionShares.Refused.Load())

@@ -53,14 +53,13 @@ func TestRequestWithoutStatusIsNotAResponse(t *testing.T) {
 func TestRequestWithoutStatusIsLoggedAs499(t *testing.T) {
 	d := testListener(t, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
 	x := serveRequest(t, d, new(fakeStream), message.HTTP2, "GET", nil)
-	r := x.record(0)
+	if line := loggedText(t, "json", x, nil); !strings.Contains(line, `"status":499,`) {
+		t.Errorf("logged %s, want status 499", line)
+	}
+	if line := loggedText(t, "combined", x, nil); !strings.Contains(line, `" 499 - `) {
+		t.Errorf("logged %s, want status 499", line)
+	}
 	x.End()
-	if line := string(appendJSON(nil, &r)); !strings.Contains(line, `"status":499,`) {
-		t.Errorf("logged %s, want status 499", line)
-	}
-	if line := string(appendCombined(nil, &r)); !strings.Contains(line, `" 499 - `) {
-		t.Errorf("logged %s, want status 499", line)
-	}
 	if n := d.stats.hosts.get("*", 0).ClientErrors.Load(); n != 0 {
 		t.Errorf("%d client errors are counted, want none", n)
 	}

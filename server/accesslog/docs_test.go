@@ -1,4 +1,4 @@
-package gate
+package accesslog
 
 import (
 	"encoding/json"
@@ -17,10 +17,10 @@ func TestLogFieldsAreDocumented(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := record{
-		method: "GET", scheme: "https", host: "h", target: "/", version: "HTTP/2.0", status: 200, bytes: 1, duration: time.Second,
-		outcome: &message.Outcome{FwdStatus: 200, HasTTL: true, Stored: true, Collapsed: true, Detail: reason.Private, Tier: "memory"},
-		route:   "r", routePattern: "/*", userAgent: "a", referer: "r", node: "n", country: "DE", aborted: true, prefetch: true, refusalReason: "body_bytes",
+	r := Record{
+		Method: "GET", Scheme: "https", Host: "h", Target: "/", Version: "HTTP/2.0", Status: 200, Bytes: 1, Duration: time.Second,
+		Outcome: &message.Outcome{FwdStatus: 200, HasTTL: true, Stored: true, Collapsed: true, Detail: reason.Private, Tier: "memory"},
+		Route:   "r", RoutePattern: "/*", UserAgent: "a", Referer: "r", Node: "n", Country: "DE", Aborted: true, Prefetch: true, RefusalReason: "body_bytes",
 	}
 	var fields map[string]any
 	if err := json.Unmarshal(appendJSON(nil, &r), &fields); err != nil {

@@ -1,4 +1,4 @@
-package gate
+package accesslog
 
 import (
 	"bytes"
@@ -7,8 +7,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"edgecdn/request/route"
 )
 
 // stalledOutput blocks each write until it is closed.
@@ -25,33 +23,33 @@ func (o stalledOutput) Close() error {
 }
 
 // burstLog returns a log without outputs and without a writer, whose limits are 1 and 2 MiB.
-func burstLog(t *testing.T) (*accessLog, *Exchange) {
-	l, err := newAccessLog(AccessLog{}, nil, new(Stats), slog.New(slog.DiscardHandler))
+func burstLog(t *testing.T) (*Log, *testRequest) {
+	l, err := Open("json", "", nil, new(Stats), slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
 	l.file.WriteCloser = nil
 	l.pendingBytesMax = 1 << 20
 	l.burstBytesMax = 2 << 20
-	return l, &Exchange{listener: &Listener{Gate: new(Gate)}}
+	return l, newTestRequest()
 }
 
 // stall makes the writer block in an output until the test ends.
-func (l *accessLog) stall(t *testing.T, output *logOutput, x *Exchange) {
+func (l *Log) stall(t *testing.T, output *logOutput, x *testRequest) {
 	output.WriteCloser = make(stalledOutput)
 	t.Cleanup(output.close)
-	l.write(x, 0)
+	x.writeTo(l)
 	go l.flush()
 	synctest.Wait()
 }
 
 // wantFirstDropAt adds lines until one is dropped.
-func (l *accessLog) wantFirstDropAt(t *testing.T, x *Exchange, want int) {
+func (l *Log) wantFirstDropAt(t *testing.T, x *testRequest, want int) {
 	t.Helper()
-	for l.stats.LogDropped.Load() == 0 {
-		l.write(x, 0)
+	for l.stats.Dropped.Load() == 0 {
+		x.writeTo(l)
 	}
-	if got := len(l.pendingLines); got > want || got+len(x.logLine) <= want {
+	if got := len(l.pendingLines); got > want || got+len(x.line) <= want {
 		t.Errorf("the first line is dropped at %d bytes, want %d", got, want)
 	}
 }
@@ -83,9 +81,9 @@ func TestOneSitesFloodDropsOnlyItsOwnLines(t *testing.T) {
 	for _, stallsFirst := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
 			l, flood := burstLog(t)
-			flood.Request.Route = &route.Route{Host: "flood.test"}
-			quiet := &Exchange{listener: flood.listener}
-			quiet.Request.Route = &route.Route{Host: "quiet.test"}
+			flood.Route = "flood.test"
+			quiet := newTestRequest()
+			quiet.Route = "quiet.test"
 			limit := l.burstBytesMax
 			if stallsFirst {
 				l.stall(t, &l.file, flood)
@@ -94,11 +92,11 @@ func TestOneSitesFloodDropsOnlyItsOwnLines(t *testing.T) {
 			l.wantFirstDropAt(t, flood, limit)
 			const quietLines = 500
 			for range quietLines {
-				l.write(flood, 0)
-				l.write(quiet, 0)
+				flood.writeTo(l)
+				quiet.writeTo(l)
 			}
 			got := bytes.Count(l.pendingLines, []byte("quiet.test"))
-			dropped := l.stats.LogDropped.Load()
+			dropped := l.stats.Dropped.Load()
 			if got != quietLines || dropped != quietLines+1 {
 				t.Errorf("got %d lines of the quiet site and %d drops, want %d and %d", got, dropped, quietLines, quietLines+1)
 			}
@@ -109,15 +107,15 @@ func TestOneSitesFloodDropsOnlyItsOwnLines(t *testing.T) {
 func TestExtraRoomOfTheLogIsLimitedAndRenewed(t *testing.T) {
 	l, x := burstLog(t)
 	for range 2 {
-		l.stats.LogDropped.Store(0)
-		x.Request.Route = nil
+		l.stats.Dropped.Store(0)
+		x.Route = ""
 		l.wantFirstDropAt(t, x, l.burstBytesMax)
 		for site := range 5000 {
-			x.Request.Route = &route.Route{Host: strconv.Itoa(site)}
-			l.write(x, 0)
+			x.Route = strconv.Itoa(site)
+			x.writeTo(l)
 		}
 		want := l.burstBytesMax + l.pendingBytesMax/2
-		if got := len(l.pendingLines); got > want || got < want-2*len(x.logLine) {
+		if got := len(l.pendingLines); got > want || got < want-2*len(x.line) {
 			t.Errorf("many sites fill the buffer to %d bytes, want %d", got, want)
 		}
 		l.flush()

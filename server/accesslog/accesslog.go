@@ -1,11 +1,10 @@
-package gate
-
-// accesslog.go writes one line per request. Requests append their lines to a buffer, which a goroutine
+// Package accesslog writes one line per request. Requests append their lines to a buffer, which a goroutine
 // started by Run writes out. If the buffer is full, lines are dropped and counted: a slow disk or a
 // blocked pipe must never delay a response.
 //
 // In a burst, the writer waits for a processor behind all connections. So the buffer has a higher limit unless an
 // output has stalled. Beyond either limit lies extra room, so that one site's flood drops only its own lines.
+package accesslog
 
 import (
 	"bytes"
@@ -45,8 +44,16 @@ const (
 	logStopGrace = 3 * time.Second
 )
 
-type accessLog struct {
-	format func(dst []byte, r *record) []byte // nil if logging is off
+// Stats counts the lines that are lost.
+type Stats struct {
+	Dropped     atomic.Uint64 `metric:"edge_access_log_dropped_total" help:"Access log lines dropped (queue full)."`
+	Errors      atomic.Uint64 `metric:"edge_access_log_errors_total" help:"Access log lines lost to write errors."`
+	SpoolErrors atomic.Uint64 `metric:"edge_access_log_spool_dropped_total" help:"Lines for delivery lost to write errors."`
+}
+
+// Log is an access log. Its methods may be called from any goroutine.
+type Log struct {
+	format func(dst []byte, r *Record) []byte // nil if logging is off
 	isJSON bool
 	path   string
 	file   logOutput
@@ -83,14 +90,16 @@ func logBufferBytes(cores int, memory int64) int {
 	return max(cores*logBytesPerCore, logBytesMin)
 }
 
-func newAccessLog(config AccessLog, spool io.WriteCloser, stats *Stats, log *slog.Logger) (*accessLog, error) {
-	l := &accessLog{path: config.Path, stats: stats, log: log, wake: make(chan struct{}, 1), reopenCh: make(chan struct{}, 1)}
+// Open opens the file at path, or uses standard output if there is neither a path nor a spool. The format is "off",
+// "combined" or else JSON. It starts no goroutines.
+func Open(format, path string, spool io.WriteCloser, stats *Stats, log *slog.Logger) (*Log, error) {
+	l := &Log{path: path, stats: stats, log: log, wake: make(chan struct{}, 1), reopenCh: make(chan struct{}, 1)}
 	l.pendingBytesMax = logBufferBytes(machine.Cores(), machine.Memory())
 	l.burstBytesMax = max(l.pendingBytesMax, int(min(machine.Memory()/logBurstDivisor, logBurstBytesMax)))
 	l.bytesBySite = map[string]int{}
-	l.file.lostLines = &stats.LogErrors
-	l.spool = logOutput{WriteCloser: spool, lostLines: &stats.LogSpoolErrors, writeTime: spoolWriteTime}
-	switch config.Format {
+	l.file.lostLines = &stats.Errors
+	l.spool = logOutput{WriteCloser: spool, lostLines: &stats.SpoolErrors, writeTime: spoolWriteTime}
+	switch format {
 	case "off":
 		return l, nil
 	case "combined":
@@ -101,7 +110,7 @@ func newAccessLog(config AccessLog, spool io.WriteCloser, stats *Stats, log *slo
 	return l, l.open()
 }
 
-func (l *accessLog) open() error {
+func (l *Log) open() error {
 	if l.path == "" {
 		if l.spool.WriteCloser == nil {
 			l.file.WriteCloser = os.Stdout
@@ -117,31 +126,30 @@ func (l *accessLog) open() error {
 	return nil
 }
 
-// write appends the line of a finished exchange. It never blocks on I/O.
-func (l *accessLog) write(x *Exchange, took time.Duration) {
-	if l.format == nil {
-		return
-	}
-	x.logRecord = x.record(took)
-	if l.isJSON {
-		x.logRecord.node, x.logRecord.country = x.listener.hooks.Node, x.country()
-	}
-	x.logLine = l.format(x.logLine[:0], &x.logRecord)
-	site := x.logRecord.route
-	added := l.add(x.logLine, site, l.pendingBytesMax)
+// IsOff reports whether nothing is logged.
+func (l *Log) IsOff() bool { return l.format == nil }
+
+// IsJSON reports whether lines have the node and the country.
+func (l *Log) IsJSON() bool { return l.isJSON }
+
+// Write appends a line to a log that is not off. It never blocks on I/O. It formats the line in buffer, which it returns for reuse.
+func (l *Log) Write(r *Record, buffer []byte) []byte {
+	line, site := l.format(buffer[:0], r), r.Route
+	added := l.add(line, site, l.pendingBytesMax)
 	if !added && !l.file.hasStalled() && !l.spool.hasStalled() {
-		added = l.add(x.logLine, site, l.burstBytesMax)
+		added = l.add(line, site, l.burstBytesMax)
 	}
 	if !added {
-		added = l.addExtra(x.logLine, site)
+		added = l.addExtra(line, site)
 	}
 	if !added {
-		l.stats.LogDropped.Add(1)
+		l.stats.Dropped.Add(1)
 	}
+	return line
 }
 
 // add appends a line unless the pending lines would exceed bytesMax, and reports whether it did.
-func (l *accessLog) add(line []byte, site string, bytesMax int) bool {
+func (l *Log) add(line []byte, site string, bytesMax int) bool {
 	l.mu.Lock()
 	if len(l.pendingLines)+len(line) > bytesMax {
 		l.mu.Unlock()
@@ -162,11 +170,11 @@ func (l *accessLog) add(line []byte, site string, bytesMax int) bool {
 	return true
 }
 
-func (l *accessLog) extraBytesMax() int { return l.pendingBytesMax / logExtraDivisor }
+func (l *Log) extraBytesMax() int { return l.pendingBytesMax / logExtraDivisor }
 
 // addExtra appends a line if its site then holds no more than is free of the extra room, and reports whether it did.
 // So a site that has filled the buffer gets none of that room, and another site up to half.
-func (l *accessLog) addExtra(line []byte, site string) bool {
+func (l *Log) addExtra(line []byte, site string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.bytesBySite[site]+len(line) > l.extraBytesMax()-l.extraBytes {
@@ -178,15 +186,16 @@ func (l *accessLog) addExtra(line []byte, site string) bool {
 	return true
 }
 
-func (l *accessLog) reopen() {
+// Reopen makes Run reopen the file, for log rotation.
+func (l *Log) Reopen() {
 	select {
 	case l.reopenCh <- struct{}{}:
 	default: // a reopen is already pending
 	}
 }
 
-// run writes the log until ctx is done, and then flushes the remaining lines.
-func (l *accessLog) run(ctx context.Context) {
+// Run writes the log until ctx is done, and then flushes the remaining lines.
+func (l *Log) Run(ctx context.Context) {
 	if l.format == nil {
 		return
 	}
@@ -204,7 +213,7 @@ func (l *accessLog) run(ctx context.Context) {
 	}
 }
 
-func (l *accessLog) loop(ctx context.Context) {
+func (l *Log) loop(ctx context.Context) {
 	ticker := time.NewTicker(logFlushInterval)
 	defer ticker.Stop()
 	for {
@@ -226,7 +235,7 @@ func (l *accessLog) loop(ctx context.Context) {
 }
 
 // flush writes the pending lines.
-func (l *accessLog) flush() {
+func (l *Log) flush() {
 	l.mu.Lock()
 	lines := l.pendingLines
 	l.pendingLines, l.spareBuffer = l.spareBuffer[:0], nil
@@ -243,7 +252,7 @@ func (l *accessLog) flush() {
 	l.mu.Unlock()
 }
 
-func (l *accessLog) swapFile() {
+func (l *Log) swapFile() {
 	if l.path == "" {
 		return
 	}
