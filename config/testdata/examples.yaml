@@ -46,7 +46,7 @@ hosts[].body_bytes:
 hosts[].graphql:
   to: Cache the GraphQL results to which the origin gives a TTL
   write: {routes: [{path: /graphql, graphql: true}]}
-  warning: If a header such as `X-User` identifies the user, list it in `cache.key.headers`, or users share results.
+  warning: If a header such as `Customer` identifies the user, list it in `cache.key.headers`, or users share results.
 hosts[].upgrade:
   to: Let `kubectl exec` through, which upgrades to SPDY
   write: {upgrade: [SPDY/3.1]}
@@ -164,11 +164,11 @@ hosts[].grpc_web.credentials:
 hosts[].events.share:
   to: Send one stream of live scores to all clients
   write: {routes: [{path: /scores, events: {share: true}}]}
-  warning: If a header such as `X-User` identifies the user, list it in `cache.key.headers`, or users share a stream.
+  warning: If a header such as `Customer` identifies the user, list it in `cache.key.headers`, or users share a stream.
 hosts[].events.replay:
   to: Keep more past events for clients that reconnect
   write: {routes: [{path: /scores, events: {share: true, replay: 1MiB}}]}
-  warning: If a header such as `X-User` identifies the user, list it in `cache.key.headers`, or users share a stream.
+  warning: If a header such as `Customer` identifies the user, list it in `cache.key.headers`, or users share a stream.
 
 hosts[].cache.bypass:
   to: Turn off caching for a whole site
@@ -264,7 +264,7 @@ hosts[].cache.key.query.sort:
 hosts[].cache.freshness[].status:
   to: Cache permanent redirects for an hour, if they have no TTL
   write: {cache: {freshness: [{status: [301, 308], lifetime: 1h}]}}
-  warning: If the origin redirects only guests in this way, members whom edge does not recognise get that redirect too.
+  warning: If the origin redirects only guests in this way, members without a cookie or another credential get that redirect too.
   shows: ["GET / | Say: :status: 301; Location: /a; Cache-Control: > 301 | Cache-Status: *ttl=3???; stored"]
 hosts[].cache.freshness[].types:
   to: Cache style sheets and fonts for a day, if they have no TTL
