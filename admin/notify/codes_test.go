@@ -11,9 +11,9 @@ import (
 	"edgecdn/cluster"
 )
 
-func TestUpgradeAndNewTitleNotifyNobodyAgain(t *testing.T) {
+func TestNewTitleNotifiesNobodyAgain(t *testing.T) {
 	const title = "origin web is down"
-	const factOfRelease012 = `{"state":"began","level":"critical","what":"` + title +
+	const fact = `{"state":"began","code":"origin-down","subjects":["web"],"level":"critical","what":"` + title +
 		`","kind":"origin NAME is down","nodes":["a"]}`
 	key := fmt.Sprintf("%.16x", sha256.Sum256([]byte(title)))
 	reworded := *view.OriginDown
@@ -23,7 +23,7 @@ func TestUpgradeAndNewTitleNotifyNobodyAgain(t *testing.T) {
 			down := kind.Problem("", time.Time{}, "web")
 			s.during(20*time.Second, down)
 			expires := time.Now().Add(factTTL)
-			if err := s.facts.Put(cluster.KindNotified, key, []byte(factOfRelease012), expires); err != nil {
+			if err := s.facts.Put(cluster.KindNotified, key, []byte(fact), expires); err != nil {
 				t.Fatal(err)
 			}
 			s.during(time.Hour, down)

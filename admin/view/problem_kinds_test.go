@@ -67,9 +67,9 @@ func TestProblemIsIdentifiedByItsCode(t *testing.T) {
 	seen := time.Now()
 	current := reworded.Problem("", time.Time{}, "web")
 	current.LastSeen = seen
-	ofRelease012 := Problem{Level: Critical, What: "origin web is down", Kind: "origin NAME is down"}
+	earlier := OriginDown.Problem("", time.Time{}, "web")
 	merged := problemsOf([]response{
-		{Name: "a", Problems: []Problem{ofRelease012}},
+		{Name: "a", Problems: []Problem{earlier}},
 		{Name: "b", Problems: []Problem{current}},
 	})
 	checkEqual(t, "problems", len(merged), 1)

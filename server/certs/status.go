@@ -41,7 +41,7 @@ type Status struct {
 // Entry is a certificate, or a name without one, and the nodes that report it.
 type Entry struct {
 	Status
-	Nodes []string `json:"nodes"` // In lists: the nodes that serve this certificate or, without serial, lack one.
+	Nodes []string `json:"nodes,omitempty"` // In lists: the nodes that serve this certificate or, without serial, lack one.
 }
 
 // List is the state of the cluster's certificates.
