@@ -54,10 +54,10 @@ function copyFacts(copy) {
 }
 
 /** @param {API.NodeExplanation} summary */
-const summaryFacts = ({ why, remedy, route, rules, origin, key: keyLines, vary, ...rest }) => facts([
+const summaryFacts = ({ why, remedy, route, rules, origin, key: keyLines, vary, variants = 0, ...rest }) => facts([
   ["Cause", remedy && why], ["Remedy", remedy], ["Route", route], ["Matches", eachOnALine(rules)],
   ["Origin", origin], ["Cache key", eachOnALine(keyLines?.map((line) => clipped(line, 400)))],
-  ["Varies by", vary?.join(", ")],
+  ["Varies by", vary && `${vary.join(", ")} (${count(variants, "variant")} on ${rest.node})`],
   ...rest.copy ? copyFacts(rest.copy) : [],
   ["Image", rest.image], ["Prefetch", rest.prefetch],
   ...(rest.purges ?? []).map(({ id, soft, time, actor, what }) =>

@@ -124,8 +124,9 @@ type NodeExplanation struct {
 	// The lines of the cache key.
 	Key []string `json:"key,omitempty"`
 	// The request headers that select a cached variant.
-	Vary []string    `json:"vary,omitempty"`
-	Copy *StoredCopy `json:"copy,omitempty"`
+	Vary     []string    `json:"vary,omitempty"`
+	Variants int         `json:"variants,omitempty"` // How many variants the node has stored, including those that it has evicted.
+	Copy     *StoredCopy `json:"copy,omitempty"`
 	// Purges that matched the URL, newest first. Only in the summary.
 	Purges []Purge `json:"purges,omitempty"`
 }

@@ -91,7 +91,7 @@ func (n *NodeExplanation) forTenant(t Tenant) NodeExplanation {
 	own := NodeExplanation{
 		Node: n.Node, Hit: n.Hit, Action: actionForTenant(n.Action), Why: ReasonForTenant(n.Why), Reason: n.Reason,
 		Remedy: n.Remedy, URL: n.URL, Route: n.Route, Status: n.Status, Location: n.Location, Bypass: n.Bypass,
-		Note: noteForTenant(n.Note), Image: imageForTenant(n.Image), Vary: n.Vary,
+		Note: noteForTenant(n.Note), Image: imageForTenant(n.Image), Vary: n.Vary, Variants: n.Variants,
 		Prefetch: n.Prefetch, SeenAt: n.SeenAt, LastStatus: n.LastStatus,
 	}
 	if firstName, pattern, _ := strings.Cut(n.Route, " "); !t.Covers(firstName) {

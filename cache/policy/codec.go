@@ -41,7 +41,7 @@ func (p *Response) Encode() []byte {
 	b := append(make([]byte, 0, len(p.fields.encoded)+64), codecVersion, kind)
 	if kind == kindVary {
 		b = appendString(b, p.salt)
-		b = append(b, 1) // releases up to 0.13 count the variants here
+		b = binary.AppendUvarint(b, uint64(p.variantCount))
 		b = binary.AppendUvarint(b, uint64(len(p.varyBy)))
 		for _, name := range p.varyBy {
 			b = appendString(b, name)
@@ -96,7 +96,7 @@ func Decode(b []byte) (*Response, error) {
 		return nil, fmt.Errorf("%w: version %d", errEncoding, version)
 	case kind == kindVary:
 		p.salt = d.string()
-		d.uvarint() // the count of variants
+		p.variantCount = uint16(d.uvarint())
 		p.varyBy = make([]string, 0, 4)
 		for range d.count() {
 			p.varyBy = append(p.varyBy, d.string())

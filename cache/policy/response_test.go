@@ -62,9 +62,8 @@ func TestDecodeRejectsCorruptHeader(t *testing.T) {
 
 func TestReleasedMarkerWithAWithdrawalOpens(t *testing.T) {
 	const released = "\x02\x02" + "\x04salt" + "\x03" + "\x01\x06accept" + "\x01\x02\xd0\x0f"
-	const withOneVariant = "\x02\x02" + "\x04salt" + "\x01" + "\x01\x06accept" + "\x01\x02\xd0\x0f"
 	p, err := Decode([]byte(released))
-	if err != nil || p.withdrawnAt != 1000 || string(p.Encode()) != withOneVariant {
+	if err != nil || p.withdrawnAt != 1000 || string(p.Encode()) != released {
 		t.Errorf("got %+v, %v; want a marker withdrawn at 1000 that encodes as before", p, err)
 	}
 }

@@ -20,7 +20,7 @@ func (p *Response) HasStaleWindows() bool {
 // that were fetched before the given time.
 func (p *Response) Withdrawn(at int64) *Response {
 	if p.varyBy != nil {
-		return &Response{varyBy: p.varyBy, salt: p.salt, withdrawnAt: max(p.withdrawnAt, at)}
+		return &Response{varyBy: p.varyBy, salt: p.salt, variantCount: p.variantCount, withdrawnAt: max(p.withdrawnAt, at)}
 	}
 	withdrawn, _ := Decode(p.Encode()) // not a plain copy: other goroutines write to p
 	withdrawn.flags |= flagNeverStale

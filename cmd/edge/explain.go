@@ -102,7 +102,7 @@ func printExplanation(stdout io.Writer, e *view.Explanation) {
 	w.printField("prefetch", s.Prefetch)
 	w.printField("key", strings.Join(s.Key, "  "))
 	if len(s.Vary) > 0 {
-		w.printField("varies by", strings.Join(s.Vary, ", ")+" (select a variant with -H)")
+		w.printField("varies by", fmt.Sprintf("%s (%s on %s; select one with -H)", strings.Join(s.Vary, ", "), pluralize(int64(s.Variants), "variant"), s.Node))
 	}
 	w.printField("image", s.Image)
 	if c := s.Copy; c != nil {

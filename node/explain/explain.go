@@ -122,7 +122,7 @@ func (ex Explainer) explainRequest(parsed view.ParsedQuery) (e view.NodeExplanat
 	} else if want.Passwords != nil {
 		e.Action += " if the password is correct"
 	}
-	e.Origin, e.Vary, e.Copy = r.Route.Origin, explained.Vary, (*view.StoredCopy)(explained.Copy)
+	e.Origin, e.Vary, e.Variants, e.Copy = r.Route.Origin, explained.Vary, explained.Variants, (*view.StoredCopy)(explained.Copy)
 	e.Image = explained.Image
 	e.Target = originTarget(r, explained.Key != "")
 	e.Bypass = r.Route.Bypass
