@@ -106,7 +106,7 @@ func TestDamagedBytesAreNeverReturned(t *testing.T) {
 						if !strings.HasPrefix(large[from:], got) || (err == nil) != (got == large[from:]) || (err == nil) != (size > 1) {
 							t.Errorf("change %d, from %d: %d bytes, %v", i, from, len(got), err)
 						}
-						wait(2 * time.Second)
+						synctest.Sleep(2 * time.Second)
 						a.wantStored(large, size > 1)
 						if problem := a.testSite().Status().Problem; (problem == "") != (size > 1) {
 							t.Errorf("change %d: the problem is %q", i, problem)
@@ -195,7 +195,7 @@ func TestFirstRequestOfAPublishEndsOnASlowDisk(t *testing.T) {
 func TestPublishingAgainRepairsAllNodes(t *testing.T) {
 	inCluster(t, 2, func(t *testing.T, nodes []*testNode) {
 		nodes[0].publish("a", "damaged", "b", "unreadable")
-		wait(time.Second)
+		synctest.Sleep(time.Second)
 		for _, n := range nodes {
 			corrupt(t, n.blobFile("damaged"), flipAt(0))
 			breakReads(t, n.blobFile("unreadable"))
@@ -216,15 +216,15 @@ func TestReadErrorDeletesNothing(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, nodes []*testNode) {
 		a := nodes[0]
 		a.publish("index.html", "home")
-		wait(time.Second)
+		synctest.Sleep(time.Second)
 		repair := breakReads(t, a.blobFile("home"))
 		a.wantContent("", "error")
-		wait(pinDuration + 2*maintainInterval)
+		synctest.Sleep(pinDuration + 2*maintainInterval)
 		if st := a.testSite().Status(); st.Problem == "" || a.stats.ReadErrors.Load() == 0 || a.stats.Damaged.Load() > 0 {
 			t.Errorf("%d read errors, %d damaged files, %+v", a.stats.ReadErrors.Load(), a.stats.Damaged.Load(), st)
 		}
 		repair()
-		wait(2 * retryInterval)
+		synctest.Sleep(2 * retryInterval)
 		if st := a.testSite().Status(); st.Problem != "" || st.MissingFiles > 0 {
 			t.Errorf("after the error has passed: %+v", st)
 		}
@@ -237,7 +237,7 @@ func TestReadErrorDeletesNothing(t *testing.T) {
 		for _, repair := range repairs {
 			repair()
 		}
-		wait(2 * retryInterval)
+		synctest.Sleep(2 * retryInterval)
 		a.wantContent("", "home")
 	})
 }
@@ -246,11 +246,11 @@ func TestUnreadableFileIsCopiedFromAPeer(t *testing.T) {
 	inCluster(t, 2, func(t *testing.T, nodes []*testNode) {
 		a := nodes[0]
 		a.publish("index.html", "home")
-		wait(time.Second)
+		synctest.Sleep(time.Second)
 		used := a.stats.Bytes.Load()
 		breakReads(t, a.blobFile("home"))
 		a.wantContent("", "home")
-		wait(2 * time.Second)
+		synctest.Sleep(2 * time.Second)
 		if a.wantStored("home", true); a.stats.Bytes.Load() != used {
 			t.Errorf("%d bytes are counted, were %d", a.stats.Bytes.Load(), used)
 		}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"os"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -16,10 +17,10 @@ func TestRestartsDoNotKeepAnAbandonedUpload(t *testing.T) {
 		}
 		os.Chtimes(a.blobFile("abandoned"), time.Now(), time.Now()) // the kernel does not use the test's fake clock
 		for _, kept := range []bool{true, true, false} {
-			wait(pinDuration * 2 / 5)
+			synctest.Sleep(pinDuration * 2 / 5)
 			a.stop()
 			a.start()
-			wait(time.Second)
+			synctest.Sleep(time.Second)
 			a.wantStored("abandoned", kept)
 		}
 		a.wantContent("", "home")

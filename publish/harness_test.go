@@ -22,6 +22,7 @@ import (
 
 	"edgecdn/cluster"
 	"edgecdn/cluster/clustertest"
+	"edgecdn/internal/wait"
 	"edgecdn/publish/rules"
 )
 
@@ -304,8 +305,4 @@ func (n *testNode) wantContent(pairs ...string) {
 			n.cluster.t.Errorf("node %s, /%s: %.40q, want %.40q", n.node.Name, pairs[i], got, pairs[i+1])
 		}
 	}
-}
-
-func wait(d time.Duration) {
-	synctest.Sleep(d)
 }

@@ -2,12 +2,13 @@ package publish
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
 // changeAsLegacy makes a change on a partitioned node, and stores it as release c12f149 does.
 func (n *testNode) changeAsLegacy(c Change, files ...string) {
-	wait(time.Second)
+	synctest.Sleep(time.Second)
 	n.change(c, files...)
 	n.stop()
 	v := *n.state()

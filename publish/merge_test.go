@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -12,10 +13,10 @@ import (
 func duringPartition(nodes []*testNode, changes func()) {
 	c := nodes[0].cluster
 	c.split(nodes[len(nodes)-1])
-	wait(time.Second)
+	synctest.Sleep(time.Second)
 	changes()
 	c.split()
-	wait(10 * time.Second)
+	synctest.Sleep(10 * time.Second)
 }
 
 func inAnnouncingCluster(t *testing.T, size int, test func(t *testing.T, nodes []*testNode)) {
@@ -39,7 +40,7 @@ func TestLosingVersionStaysListed(t *testing.T) {
 		var lost Hash
 		duringPartition(nodes, func() {
 			lost = a.publish("index.html", "from a").Version.ID
-			wait(time.Second)
+			synctest.Sleep(time.Second)
 			for i := range 2 * ancestorsMax {
 				b.publish("index.html", fmt.Sprint(i))
 			}
@@ -96,7 +97,7 @@ func TestForgottenFilesDoNotReturnInAMerge(t *testing.T) {
 				var fromA, fromB Receipt
 				duringPartition(nodes, func() {
 					fromA = a.change(Change{Forget: true}, "index.html", "clean", "b.pdf", "b")
-					wait(time.Second)
+					synctest.Sleep(time.Second)
 					fromB = b.change(tt.change, tt.files...)
 				})
 				for _, n := range nodes {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -32,7 +33,7 @@ func (c *testCluster) wantSites(private, public string) {
 	for range 2 {
 		wantPreview(c.t, c.nodes, testHost, public)
 		wantPreview(c.t, c.nodes, intranetHost, private)
-		wait(2 * headSyncInterval)
+		synctest.Sleep(2 * headSyncInterval)
 		for _, n := range c.nodes {
 			if _, err := n.testSite().Export(n.ctx, ""); (err != nil) != (public == "404") {
 				c.t.Errorf("node %s, export: %v", n.node.Name, err)
@@ -110,7 +111,7 @@ func TestReusedNameInTheStateOfAnOlderRelease(t *testing.T) {
 					c.hosts = append(c.hosts, []string{testHost})
 				}
 				a.start()
-				wait(time.Second)
+				synctest.Sleep(time.Second)
 				c.configure([]string{intranetHost}, []string{testHost})
 				c.add(Config{})
 				c.wantSites("private", "404")
@@ -130,16 +131,16 @@ func TestReusedNameOnANodeThatWasOffline(t *testing.T) {
 					for _, n := range all[:2] {
 						n.Apply(n.cfg, c.hosts)
 					}
-					wait(time.Second)
+					synctest.Sleep(time.Second)
 				}
 				if cutOff {
 					c.split(away)
 				}
 				away.withLock(func() { c.slowNetwork = true })
 				if away.start(); cutOff {
-					wait(time.Minute)
+					synctest.Sleep(time.Minute)
 					c.split()
-					wait(time.Second)
+					synctest.Sleep(time.Second)
 				}
 				away.wantContent("", "404")
 				c.wantSites("private", "404")
@@ -166,9 +167,9 @@ func TestNodesWithDifferentNamesConverge(t *testing.T) {
 	withBothStorageNames(t, 2, func(t *testing.T, c *testCluster) {
 		a, b := c.nodes[0], c.nodes[1]
 		a.Apply(a.cfg, [][]string{{intranetHost}})
-		wait(2 * headSyncInterval)
+		synctest.Sleep(2 * headSyncInterval)
 		head := b.state().head
-		if wait(2 * maintainInterval); b.state().head != head {
+		if synctest.Sleep(2 * maintainInterval); b.state().head != head {
 			t.Error("the nodes keep changing the state")
 		}
 		b.wantContent("", "private")

@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"edgecdn/internal/unit"
@@ -84,9 +85,9 @@ func TestPreviewsLeaveNothingBehind(t *testing.T) {
 				nodes[(i+1)%3].changePreview(name, Remove, "", nil)
 				wantPreview(t, nodes, name, "404")
 			}
-			wait(time.Second)
+			synctest.Sleep(time.Second)
 		}
-		wait(8 * time.Second)
+		synctest.Sleep(8 * time.Second)
 		wantPreview(t, nodes, "branch-39", "404")
 		wantNoPreviewsLeft(t, nodes)
 		if got := nodes[1].PreviewStats().Expired.Load(); got != 20 {
@@ -102,7 +103,7 @@ func TestPreviewsOnANodeThatWasOffline(t *testing.T) {
 		a.changePreview("branch-removed", Publish, "old", nil)
 		a.changePreview("branch-renewed", Publish, "old", nil)
 		c.stop()
-		wait(40 * time.Second)
+		synctest.Sleep(40 * time.Second)
 		a.changePreview("branch-removed", Remove, "", nil)
 		a.changePreview("branch-renewed", Publish, "new", nil)
 		c.start()
@@ -112,13 +113,13 @@ func TestPreviewsOnANodeThatWasOffline(t *testing.T) {
 		a.cluster.split(c)
 		a.changePreview("branch-split", Publish, "split", nil)
 		a.cluster.split()
-		wait(30 * time.Second)
+		synctest.Sleep(30 * time.Second)
 		wantPreview(t, nodes, "branch-split", "split")
 		wantPreview(t, nodes, "branch-renewed", "new")
 
 		c.stop()
 		before := a.PreviewVersion("branch-renewed")
-		if wait(40 * time.Second); a.PreviewVersion("branch-renewed") == before {
+		if synctest.Sleep(40 * time.Second); a.PreviewVersion("branch-renewed") == before {
 			t.Error("an expired preview is still served from the cache")
 		}
 		c.start()
@@ -140,13 +141,13 @@ func TestPreviewsCannotUseProductionSpace(t *testing.T) {
 		a.publish("index.html", large)
 
 		small := a.cluster.add(Config{Previews: PreviewConfig{Bytes: unit.MiB}})
-		if wait(3 * time.Second); small.NotReady() != "" {
+		if synctest.Sleep(3 * time.Second); small.NotReady() != "" {
 			t.Errorf("previews that do not fit delay readiness: %s", small.NotReady())
 		}
 		wantPreview(t, a.cluster.nodes, "branch-2", large)
 		small.stop()
 		a.changePreview("branch-1", Remove, "", nil)
-		wait(time.Second)
+		synctest.Sleep(time.Second)
 		b.changePreview("branch-3", Publish, large, nil)
 
 		a.stats.Bytes.Add(1 << 60) // production is larger than the free disk space
@@ -161,10 +162,10 @@ func TestAbandonedPreviewUploadIsDeleted(t *testing.T) {
 		site, release, _ := site.Acquire(Publish, WholeLimit)
 		_, err := site.Unpack(bytes.NewReader(archive([]string{"index.html", "1"})), WholeLimit)
 		release()
-		if wait(time.Minute); err != nil || len(site.blobs.hashes()) != 1 {
+		if synctest.Sleep(time.Minute); err != nil || len(site.blobs.hashes()) != 1 {
 			t.Errorf("the upload was not kept: %v", err)
 		}
-		wait(TimeoutMax)
+		synctest.Sleep(TimeoutMax)
 		wantNoPreviewsLeft(t, nodes)
 	})
 }
@@ -178,7 +179,7 @@ func TestRemovedPreviewsAreLimited(t *testing.T) {
 		for i := range removalsMax + 30 {
 			n.changePreview(fmt.Sprint("branch-", i), Remove, "", nil)
 		}
-		if wait(3 * time.Second); len(n.previews.list()) != removalsMax {
+		if synctest.Sleep(3 * time.Second); len(n.previews.list()) != removalsMax {
 			t.Errorf("%d removals are remembered", len(n.previews.list()))
 		}
 		n.changePreview("branch-new", Publish, "new", nil)

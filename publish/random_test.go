@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"edgecdn/internal/testlevel"
@@ -88,7 +89,7 @@ func (s *simulation) run() {
 			}
 		}
 		s.step(s.nodes[s.rand.IntN(len(s.nodes))])
-		wait(600 * time.Millisecond) // heads spread in this time; most copies take longer
+		synctest.Sleep(600 * time.Millisecond) // heads spread in this time; most copies take longer
 		for _, n := range s.nodes {
 			if n.running() {
 				s.gossip(n)
@@ -105,7 +106,7 @@ func (s *simulation) run() {
 			n.start()
 		}
 	}
-	wait(40 * time.Second)
+	synctest.Sleep(40 * time.Second)
 	for _, n := range s.nodes {
 		if n.state().head != s.nodes[0].state().head || n.NotReady() != "" {
 			s.fail("%s has not converged: %q, %+v", n.peer.Name, n.NotReady(), n.testSite().Status())
@@ -182,7 +183,7 @@ func (s *simulation) start(n *testNode) {
 		}
 	}
 	n.start()
-	for began := time.Now(); n.NotReady() != ""; wait(100 * time.Millisecond) {
+	for began := time.Now(); n.NotReady() != ""; synctest.Sleep(100 * time.Millisecond) {
 		if time.Since(began) > time.Minute {
 			s.fail("%s stays unready: %s", n.peer.Name, n.NotReady())
 		}
@@ -231,7 +232,7 @@ func (s *simulation) runRandomChange(n *testNode) {
 		done <- err
 	}()
 	if victim := s.nodes[s.rand.IntN(len(s.nodes))]; s.rand.IntN(5) == 0 {
-		wait(time.Duration(s.rand.IntN(3)*400+s.rand.IntN(30)) * time.Millisecond)
+		synctest.Sleep(time.Duration(s.rand.IntN(3)*400+s.rand.IntN(30)) * time.Millisecond)
 		if s.rand.IntN(2) == 0 && len(n.reachableNodes()) == len(s.nodes) {
 			s.logStep("during the next command, split off %s", victim.peer.Name)
 			s.split(victim)

@@ -6,6 +6,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -23,7 +24,7 @@ func TestRollingReplacementKeepsAllVersions(t *testing.T) {
 				t.Fatalf("before the copy: warnings %q, not ready: %q", warnings, next.NotReady())
 			}
 			for i := 0; i < 1000 && next.NotReady() != ""; i++ {
-				wait(10 * time.Millisecond)
+				synctest.Sleep(10 * time.Millisecond)
 			}
 			if warnings := old.LastCopyWarnings(old.ctx); warnings != nil || next.NotReady() != "" {
 				t.Fatalf("after the copy: warnings %q, not ready: %q", warnings, next.NotReady())
@@ -44,7 +45,7 @@ func TestRollingReplacementKeepsAllVersions(t *testing.T) {
 
 // wantReadyFor checks that the nodes stay ready for the duration d.
 func wantReadyFor(d time.Duration, nodes ...*testNode) {
-	for end := time.Now().Add(d); time.Now().Before(end); wait(20 * time.Millisecond) {
+	for end := time.Now().Add(d); time.Now().Before(end); synctest.Sleep(20 * time.Millisecond) {
 		for _, n := range nodes {
 			if reason := n.NotReady(); reason != "" {
 				n.cluster.t.Fatalf("node %s is not ready: %s", n.node.Name, reason)
@@ -64,7 +65,7 @@ func TestNodesStayReadyWhenAPartitionHeals(t *testing.T) {
 					n.stop()
 					n.start()
 				}
-				wait(time.Second)
+				synctest.Sleep(time.Second)
 			}
 			a.cluster.split()
 			wantReadyFor(5*time.Second, a, b)
@@ -87,7 +88,7 @@ func TestEmptyNodeThatIsFoundLateWaitsForTheSite(t *testing.T) {
 		if wantReadyFor(600*time.Millisecond, a); b.NotReady() == "" {
 			t.Error("ready during the first copy")
 		}
-		wait(5 * time.Second)
+		synctest.Sleep(5 * time.Second)
 		wantReadyFor(time.Second, a, b)
 	})
 }
@@ -102,11 +103,11 @@ func TestSiteThatDoesNotFit(t *testing.T) {
 		small.wantContent("new.bin", large("2"))
 		small.stop()
 		small.start()
-		if wait(time.Second); !strings.Contains(small.NotReady(), "publish.bytes") {
+		if synctest.Sleep(time.Second); !strings.Contains(small.NotReady(), "publish.bytes") {
 			t.Errorf("a starting node reports %q", small.NotReady())
 		}
 		a.change(Change{Action: Forget}) // as that message advises
-		wait(2 * retryInterval)
+		synctest.Sleep(2 * retryInterval)
 		small.wantStored(large("1"), false)
 		small.wantStored(large("2"), true)
 		wantReadyFor(time.Second, small)
@@ -127,7 +128,7 @@ func TestDamagedStateFilesLoseNothing(t *testing.T) {
 				}
 			}
 			a.start()
-			wait(time.Second)
+			synctest.Sleep(time.Second)
 			a.testSite().blobs.unpinAll()
 			a.testSite().collectGarbage()
 		}
@@ -145,7 +146,7 @@ func TestDamagedStateFilesLoseNothing(t *testing.T) {
 		}
 		a.change(Change{Action: Rollback, To: first.Short()})
 		a.wantContent("", "one")
-		wait(time.Second)
+		synctest.Sleep(time.Second)
 		a.wantVersions(2)
 	})
 }
@@ -167,14 +168,14 @@ func TestRestoredDirectory(t *testing.T) {
 	inCluster(t, 2, func(t *testing.T, nodes []*testNode) {
 		a, b, backup := nodes[0], nodes[1], t.TempDir()
 		id := a.publish("index.html", "home").Version.ID
-		wait(time.Second)
+		synctest.Sleep(time.Second)
 		os.CopyFS(backup, os.DirFS(a.dir))
 		restore := func() {
-			wait(time.Second)
+			synctest.Sleep(time.Second)
 			a.wipe()
 			os.CopyFS(a.dir, os.DirFS(backup))
 			a.start()
-			wait(time.Minute)
+			synctest.Sleep(time.Minute)
 		}
 		a.change(Change{Action: Remove})
 		restore()
@@ -192,7 +193,7 @@ func TestRestoredDirectory(t *testing.T) {
 			n.wantContent("", "home")
 		}
 		b.change(Change{Action: Forget})
-		wait(time.Second)
+		synctest.Sleep(time.Second)
 		a.wantVersions(1)
 	})
 }
@@ -213,7 +214,7 @@ func (c *testCluster) configure(hosts ...[]string) {
 	for _, n := range c.nodes {
 		n.Apply(n.cfg, hosts)
 	}
-	wait(time.Second)
+	synctest.Sleep(time.Second)
 }
 
 func TestSiteIsKeptWhenHostNamesChange(t *testing.T) {
@@ -242,7 +243,7 @@ func TestSiteIsKeptWhenHostNamesChange(t *testing.T) {
 		if _, err := first.Change(a.ctx, Change{Action: Remove}); err != nil {
 			t.Fatal(err)
 		}
-		wait(time.Second)
+		synctest.Sleep(time.Second)
 		b.wantContent("", "home", "news", "news")
 		c.configure([]string{"example.com", testHost}) // a removed site does not hide another one
 		b.change(Change{Action: Rollback})
@@ -276,7 +277,7 @@ func TestUnusedCopyDoesNotBringForgottenFilesBack(t *testing.T) {
 						n.wantContent("", home, "secret.pdf", "404")
 					}
 					a.publish("index.html", "three")
-					wait(5 * time.Second)
+					synctest.Sleep(5 * time.Second)
 					nodes[1].wantContent("", "three")
 				})
 			})
@@ -351,7 +352,7 @@ func stopDuringCopy(nodes []*testNode, victim int) error {
 		_, err := a.tryChange(Change{}, "index.html", "two", "1.js", "1", "2.js", "2", "3.js", "3")
 		done <- err
 	}()
-	wait(600 * time.Millisecond)
+	synctest.Sleep(600 * time.Millisecond)
 	nodes[victim].stop()
 	return <-done
 }

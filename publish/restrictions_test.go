@@ -23,7 +23,7 @@ func (c *testCluster) restrict(pairs ...string) {
 	for _, n := range c.nodes {
 		n.restrict(pairs...)
 	}
-	wait(2 * time.Second)
+	synctest.Sleep(2 * time.Second)
 }
 
 func TestPartitionedNodeDoesNotExposeRemovedSite(t *testing.T) {
@@ -34,7 +34,7 @@ func TestPartitionedNodeDoesNotExposeRemovedSite(t *testing.T) {
 					a, away, c := nodes[0], nodes[size-1], nodes[0].cluster
 					c.restrict(testHost, "password")
 					a.publish("index.html", "private")
-					wait(2 * time.Second)
+					synctest.Sleep(2 * time.Second)
 					c.split(away)
 					a.change(Change{Action: Remove})
 					away.wantContent("", "private") // still behind the password
@@ -62,7 +62,7 @@ func TestPartitionedNodeDoesNotMistakeReusedNameForSplit(t *testing.T) {
 				for _, n := range c.nodes[:size-1] {
 					n.Apply(n.cfg, [][]string{{intranetHost}})
 				}
-				wait(time.Second)
+				synctest.Sleep(time.Second)
 				away.stop()
 				c.hosts = [][]string{{intranetHost}, {testHost}}
 				c.restrict(intranetHost, "password")
@@ -72,7 +72,7 @@ func TestPartitionedNodeDoesNotMistakeReusedNameForSplit(t *testing.T) {
 					t.Errorf("the public host serves %q", got)
 				}
 				c.split()
-				wait(2 * time.Second)
+				synctest.Sleep(2 * time.Second)
 				c.wantSites("private", "404")
 			})
 		})
@@ -135,7 +135,7 @@ func TestHostSwitchedToPublishingDuringUpgrade(t *testing.T) {
 				}
 				a.restrict(intranetHost, "password")
 				a.start()
-				wait(time.Second)
+				synctest.Sleep(time.Second)
 				c.wantSites("private", want)
 			})
 		})

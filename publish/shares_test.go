@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"edgecdn/internal/unit"
 )
@@ -50,7 +51,7 @@ func TestOneSiteLeavesSpaceForOthers(t *testing.T) {
 		b.wantStored(kibibytes("3", 120), true)
 		tenant.Forget = true
 		a.change(tenant, "again.bin", kibibytes("3", 120))
-		wait(pinDuration + maintainInterval)
+		synctest.Sleep(pinDuration + maintainInterval)
 		a.change(tenant, "2.bin", kibibytes("2", 200))
 	})
 }
