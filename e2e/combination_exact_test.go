@@ -37,11 +37,12 @@ func probePublicExtension(_ dice, s *comboSite) {
 	s.configurePath(true, "/**.css", `access: {public: true}`)
 	s.host.add(`rules: [{when: {clients: [%s100]}, access: {public: true}}]`, officeNetwork)
 	guest := visitorWithoutPassword.mayFail()
+	withPassword := memberB.withEdit(func(v *comboVisit) { v.requiredRights = passwordRight })
 	for i, contentType := range []string{"text/html", "application/json"} {
 		s.serve(comboResource{
 			path: fmt.Sprintf("/account/%d.css", i), header: []string{"Content-Type", contentType},
 			reads: func(*comboRequest) string { return "page" }, variantRights: passwordRight,
-			beforeProbes: sendInOrder(guest, memberA, memberA, guest, memberB, guest,
+			beforeProbes: sendInOrder(guest, memberA, memberA, guest, withPassword, guest,
 				guest.with("Range", "bytes=0-299"), guest.withMethod("POST", "a")),
 		})
 	}

@@ -227,7 +227,7 @@ func (p *pausedDownloads) resume() {
 
 // withLargeHeader adds 28 kB, which a parked response keeps. HPACK sends each repetition as one byte.
 func withLargeHeader(p comboProbe) comboProbe {
-	return p.with("X-Filler", slices.Repeat([]string{strings.Repeat("a", 2800)}, 10)...)
+	return p.with("Filler", slices.Repeat([]string{strings.Repeat("a", 2800)}, 10)...)
 }
 
 // parkResponses requests hits without reading them, until their client is refused for its share. Go's client repeats

@@ -381,7 +381,7 @@ func (c *connectionLoad) makeGarbage() {
 	for range 4 {
 		workers.Go(func() {
 			req := c.establishedClient.request(c.t, "GET", idlePath+"?private", nil)
-			req.Header.Set("X-Padding", strings.Repeat("~", 15_000))
+			req.Header.Set("Padding", strings.Repeat("~", 15_000))
 			for ctx.Err() == nil {
 				if _, err := c.establishedClient.tryDo(req); err != nil {
 					c.t.Errorf("an established connection failed: %v", err)
