@@ -1,7 +1,7 @@
 package admin
 
 // schemas_test.go generates the schemas in openapi.json from the Go types. A field's comment is its description, and
-// its tag jsonschema has further constraints. go test ./admin -run TestSchemas -update rewrites the file.
+// its tag jsonschema has further constraints. go test ./admin -run Schemas -update rewrites the file.
 
 import (
 	"bytes"
@@ -124,7 +124,7 @@ func TestSchemasFollowTheGoTypes(t *testing.T) {
 			t.Fatal(err)
 		}
 	} else if want != string(openapiDocument) {
-		t.Errorf("run go test ./admin -run TestSchemas -update:\n%s", cmp.Diff(string(openapiDocument), want))
+		t.Errorf("run go test ./admin -run Schemas -update:\n%s", cmp.Diff(string(openapiDocument), want))
 	}
 }
 

@@ -76,9 +76,9 @@ func (p *imagePoP) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "max-age=86400")
 	w.Header().Set("Etag", `"same"`)
 	if strings.HasPrefix(r.URL.Path, "/vary") {
-		w.Header().Set("Vary", "X-Theme")
+		w.Header().Set("Vary", "Theme")
 	}
-	fmt.Fprintf(w, "%-2000s", p.original(r.Host+r.URL.Path, r.Header.Get("X-Theme"))+"\n")
+	fmt.Fprintf(w, "%-2000s", p.original(r.Host+r.URL.Path, r.Header.Get("Theme"))+"\n")
 }
 
 // original returns the first line of an image's current version.
@@ -130,7 +130,7 @@ func TestPoPConvertsEachCopyOnce(t *testing.T) {
 func (p *imagePoP) get(n *simNode, url string, width int, theme string) (isCopy bool) {
 	req, _ := http.NewRequest(http.MethodGet, fmt.Sprintf("http://%s?w=%d", url, width), nil)
 	req.Header.Set("Accept", route.PageImageAccept)
-	req.Header.Set("X-Theme", theme)
+	req.Header.Set("Theme", theme)
 	began := time.Now()
 	resp, c, err := p.send(n, simWebPort, req)
 	if err != nil {
