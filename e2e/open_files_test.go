@@ -130,7 +130,9 @@ data: "{data}"
 server: {http: ["{http}"], https: ["{https}"], h2c: true}
 admin: {listen: "{admin}"}
 origins: {a: {url: "http://%s"}, b: {url: %q}}
-hosts: [{names: [crowded.test], origin: a}, {names: ["*"], origin: b}]`, silent.Addr(), startOrigin(t).url)))
+hosts:
+  - {names: [crowded.test], origin: a, rules: [{when: {path: [/page]}, respond: {status: 200}}]}
+  - {names: ["*"], origin: b}`, silent.Addr(), startOrigin(t).url)))
 	n.program, n.args = "sh", []string{"-c", fmt.Sprintf(`ulimit -n %d && exec "$0" "$@"`, files), n.program, "serve", "--config", config}
 	n.start(t)
 	visitNeighbour := func(t *testing.T) {
