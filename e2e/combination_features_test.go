@@ -30,7 +30,7 @@ var comboFeatures = []struct {
 		s.origin.add(`url: "%s/bucket", s3: {region: eu-west-1, key: EXAMPLE, secret_file: %q}`,
 			s.origin["url"], filepath.Join(siteDir(s.round.t, "secret", comboSecret), "secret"))
 		originAtBucket := func(v *comboVisit) string {
-			if s.hasFeature("CORS headers") && !s.hasFeature("fallback") { // only a server would need Origin
+			if s.hasFeature("CORS headers") && s.host["fallback"] == nil { // only a server would need Origin
 				return ""
 			}
 			return readsHeader("Origin")(&v.comboRequest)

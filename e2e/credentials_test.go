@@ -14,14 +14,14 @@ const (
 	forwardAuthSettings = "ask: {origin: web, path: /verify, copy: [Remote-User]}"
 )
 
-// startAuthOrigin starts an origin whose /verify authorises any request with X-Badge, and returns the
+// startAuthOrigin starts an origin whose /verify authorises any request with Badge, and returns the
 // token in Remote-User unless it is "guest". Responses under /who/ echo the request's Remote-User and
-// Authorization in X-User. The name X-Badge suggests no credential, so only /verify tells guests from members.
+// Authorization in X-User. The name Badge suggests no credential, so only /verify tells guests from members.
 func startAuthOrigin(t *testing.T) *longLivedOrigin {
 	o := startLongLivedOrigin(t, true)
 	o.HandleFunc("/verify", func(w http.ResponseWriter, r *http.Request) {
 		w.Header()["Set-Cookie"] = r.Header["X-Renew"]
-		if user := r.Header.Get("X-Badge"); user == "" {
+		if user := r.Header.Get("Badge"); user == "" {
 			w.WriteHeader(http.StatusUnauthorized)
 		} else if user != "guest" {
 			w.Header().Set("Remote-User", user)
@@ -56,7 +56,7 @@ func TestCredentialsRequiredForEveryRequestKind(t *testing.T) {
 	n := longLivedConfig{host: "access: {" + aliceUsers + ", " + forwardAuthSettings + `}, events: {share: true},
   routes: [{path: /who/graphql, graphql: true}]`}.start(t, o.URL)
 	as := func(user string) []string {
-		return []string{"Authorization", aliceLogin, "X-Badge", user, "Remote-User", "root"}
+		return []string{"Authorization", aliceLogin, "Badge", user, "Remote-User", "root"}
 	}
 	for _, protocol := range []string{"h1", "h2", "h3"} {
 		c := newClient(t, n, protocol)
@@ -81,7 +81,7 @@ func TestCredentialsRequiredForEveryRequestKind(t *testing.T) {
 			return strings.Contains(c.get(t, "/who/graphql?query=%7Ba%7D", as("guest")...).Header.Get("Cache-Status"), "hit")
 		})
 		openWebSocket(t, n, protocol, "/gorilla", as("ann")...).echoFrame(t, "hello")
-		for _, fields := range [][]string{{"X-Badge", "guest"}, {"X-Badge", "guest", "Authorization", "Basic YWxpY2U6bm8="}, as("")} {
+		for _, fields := range [][]string{{"Badge", "guest"}, {"Badge", "guest", "Authorization", "Basic YWxpY2U6bm8="}, as("")} {
 			check(fields, 401, "")
 			wantUser(t, openWebSocket(t, n, protocol, "/gorilla", fields...).resp, 401, "")
 		}
@@ -99,7 +99,7 @@ func TestRenewedCookieReachesOnlyItsClient(t *testing.T) {
 	for _, protocol := range []string{"h1", "h2", "h3"} {
 		c := newClient(t, n, protocol)
 		for _, cookie := range []string{"session=ann", "", "session=bob"} {
-			fields := []string{"X-Badge", "guest"}
+			fields := []string{"Badge", "guest"}
 			if cookie != "" {
 				fields = append(fields, "X-Renew", cookie)
 			}
@@ -127,7 +127,7 @@ func TestCredentialsEnforcedAcrossNodes(t *testing.T) {
 	}
 	get := func(c *client, path, password, user string) *http.Response {
 		req := c.request(t, "GET", path, nil)
-		req.Host, req.Header = "a.test", http.Header{"Authorization": {password}, "X-Badge": {user}, "Remote-User": {"ann"}}
+		req.Host, req.Header = "a.test", http.Header{"Authorization": {password}, "Badge": {user}, "Remote-User": {"ann"}}
 		return c.do(t, req).Response
 	}
 	for folder, sharer := range map[string]string{"personal": "guest", "keyed": "ann"} {

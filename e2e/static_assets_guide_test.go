@@ -66,13 +66,16 @@ func startAssetsSite(t *testing.T, example, newToken string) *assetsSite {
 	local := strings.NewReplacer("https://assets.s3.eu-west-1.amazonaws.com", bucket.URL+"/assets", "/etc/edge", s.dir)
 	operator := strings.Repeat("operator", 5)
 	entry += fmt.Sprintf("    - {name: operator, sha256: %x, scopes: [read]}\n", sha256.Sum256([]byte(operator)))
-	s.node, _ = startConfigured(t, `
+	s.node = newNode(t)
+	s.node.convertsImages = true
+	s.node.configure(t, `
 data: "{data}"
 server: {http: ["{http}"], forwarded: {trust: [127.0.0.1], field: X-Forwarded-For}}
 admin:
   listen: "{admin}"
   tokens:
 `+entry+local.Replace(example))
+	s.node.start(t)
 	writeFile(t, filepath.Join(s.node.dataDir, "admin.token"), operator)
 	return s
 }
