@@ -163,3 +163,20 @@ func TestRushOfRangesSharesTheFetchOfASmallFile(t *testing.T) {
 		b.wantOriginRequests(2)
 	})
 }
+
+func TestRequestUsesALargeBodyThatWasStoredDuringItsLookup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var duringRead func()
+		b := newFixture(t, route.Host{}, true, func(s Store) Store { return slowReadStore{s, &duringRead} })
+		o := &rangeOrigin{size: 3 * sliceBytes, etag: `"1"`}
+		b.setOrigin(o.respond)
+		duringRead = func() {
+			b.get("/video", "")
+			synctest.Wait()
+		}
+		if w := b.get("/video", ""); !bytes.Equal(w.body.Bytes(), o.bytes(0, o.size)) {
+			t.Errorf("got %d bytes, want the whole file", w.body.Len())
+		}
+		b.wantOriginRequests(1)
+	})
+}
