@@ -141,7 +141,7 @@ func (s *comboSite) serveResource(w http.ResponseWriter, r *http.Request, got *c
 
 // outageHeader makes an origin fail one request: with the status in its value or, if that is not a
 // number, without a response.
-const outageHeader = "X-Outage"
+const outageHeader = "Outage"
 
 func failIfRequested(w http.ResponseWriter, got *comboRequest) bool {
 	how := got.header.Get(outageHeader)
