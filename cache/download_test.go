@@ -138,6 +138,34 @@ func TestFirstRangeDoesNotSliceASmallFile(t *testing.T) {
 	}
 }
 
+func TestSmallFileIsSlicedIfItsOriginServesOnlyRanges(t *testing.T) {
+	for _, c := range []struct {
+		assumedRange string
+		status       int
+	}{{"bytes=0-", 206}, {"bytes=0-999", 206}, {"bytes=0-9", 400}, {"bytes=9999999-", 416}} {
+		synctest.Test(t, func(t *testing.T) {
+			b := newFixture(t, route.Host{}, true)
+			o := &rangeOrigin{size: 3 * sliceBytes, etag: `"1"`}
+			b.setOrigin(func(r *http.Request) (*http.Response, error) {
+				if r.Header.Get("Range") != "" {
+					return o.respond(r)
+				}
+				r.Header.Set("Range", c.assumedRange)
+				resp, err := o.respond(r)
+				resp.StatusCode = c.status
+				return resp, err
+			})
+			for range 5 {
+				if w := b.getRange("bytes=1500000-1500009"); !bytes.Equal(w.body.Bytes(), o.bytes(1500000, 10)) {
+					t.Errorf("%v: got %q, want the range", c, w.body.Bytes())
+				}
+				synctest.Wait()
+			}
+			b.wantOriginRequests(4) // the range, the whole body, the first slice and the range's slice
+		})
+	}
+}
+
 func TestRushOfRangesSharesTheFetchOfASmallFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, route.Host{}, true)
