@@ -25,7 +25,7 @@ func Prepare(header []byte, encoders *[message.ProtoCount]message.Encoder) (*Res
 	block := len(header) // an estimate: few objects are requested over several protocols
 	size := block + responseSize + fieldSize*(len(p.trailers)+len(p.varyBy))
 	if p.MayHaveProof() {
-		size += filechange.ProofBytesMax
+		size += filechange.TypicalProofBytes
 	}
 	return p, int64(size), nil
 }
