@@ -38,6 +38,8 @@ func newFixtureNode(t *testing.T, body string) *fixtureNode {
 			io.WriteString(w, body+" in "+r.Header.Get("Accept-Language"))
 		case "/text":
 			io.WriteString(w, strings.Repeat(body, 1000))
+		case "/deep":
+			http.NotFound(w, r)
 		case "/film":
 			w.Header().Set("ETag", `"`+body+`"`)
 			http.ServeContent(w, r, "", time.Time{}, strings.NewReader(strings.Repeat(body, 6<<20)))
@@ -58,9 +60,10 @@ server:
   tls: {acme: {ca: %q, ca_root: %q, email: Ops+cdn@example.com, names: [%s]}}
 admin: {listen: "{admin}"}
 cluster: {listen: %q, preset: local, secrets: [the secret of all nodes]}
-origins: {web: {url: %q}}
+origins: {web: {url: %[5]q}, app: {url: %[5]q, try: ["{path}", /app.html]}}
 hosts:
   - {names: [a.test], origin: web}
+  - {names: [app.test], origin: app}
   - {names: [www.example.com], origin: published}
   - {names: ['*.preview.example.com'], origin: published, previews: true}
 `, n.ca.directoryURL, n.ca.root, fixtureName, freeAddress(t), origin.URL)
@@ -126,6 +129,18 @@ func (n *fixtureNode) wantFixtureResponses(t *testing.T) {
 	}
 }
 
+// wantFixtureCopy checks the response from a try list, which only the archives from release 0.14 on have.
+func (n *fixtureNode) wantFixtureCopy(t *testing.T) {
+	got := n.send(t, "GET", "app.test", "/deep")
+	if got.body != "stored" || strings.Contains(strings.ToLower(fmt.Sprint(got.Header)), "edge-source") {
+		t.Errorf("/deep is %q with %v, want it stored and without its source", got.body, got.Header)
+	}
+	mustRun(t, n.program, "purge", "--wait", "--data", n.dataDir, "http://app.test/app.html")
+	if got := n.body(t, "app.test", "/deep"); got != "fetched" {
+		t.Errorf("after a purge of its file, /deep is %q, want it fetched", got)
+	}
+}
+
 // certificateStart returns when the certificate for fixtureName became valid, or the zero time if there is none.
 func (n *fixtureNode) certificateStart() time.Time {
 	conn, err := tls.Dial("tcp", n.https, &tls.Config{ServerName: fixtureName, InsecureSkipVerify: true})
@@ -159,9 +174,10 @@ func TestSaveData(t *testing.T) {
 	for _, c := range fixtureResponses {
 		n.send(t, "GET", "a.test", c.path, c.header...)
 	}
+	n.body(t, "app.test", "/deep")
 	eventually(t, "the text has a compressed copy", func() bool { return n.hasCompressedCopy(t) })
 	eventually(t, "all objects are on disk", func() bool {
-		const others = 6 // /kept, /purged, the marker of /vary, two slices and the copy
+		const others = 7 // /kept, /purged, /deep, the marker of /vary, two slices and the copy
 		return int(metricSum(t, n.node, "edge_store_objects", `tier="disk"`)) >= len(fixtureResponses)+others
 	})
 	mustRun(t, n.program, "purge", "--data", n.dataDir, "http://a.test/purged")
@@ -177,7 +193,7 @@ func TestSaveData(t *testing.T) {
 
 func TestDataOfEarlierReleasesOpens(t *testing.T) {
 	full(t)
-	for _, release := range []string{"0.2", "0.11", "0.12"} {
+	for _, release := range []string{"0.2", "0.11", "0.12", "0.14"} {
 		t.Run(release, func(t *testing.T) {
 			t.Parallel()
 			began := time.Now()
@@ -199,6 +215,9 @@ func TestDataOfEarlierReleasesOpens(t *testing.T) {
 			}
 			if release != "0.2" && release != "0.11" {
 				n.wantFixtureResponses(t)
+			}
+			if release == "0.14" {
+				n.wantFixtureCopy(t)
 			}
 			n.wantPages(t, "/", "200 two", "/docs/", "200 docs")
 			n.publish(t, 0, "--rollback")

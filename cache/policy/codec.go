@@ -77,6 +77,7 @@ func EncodesResponse(start [2]byte, length int) bool {
 func appendFields(b []byte, fields []message.Field) []byte {
 	b = binary.AppendUvarint(b, uint64(len(fields)))
 	for _, f := range fields {
+		f = message.WrapSource(f)
 		b = appendString(appendString(b, f.Name), f.Value)
 	}
 	return b

@@ -56,7 +56,7 @@ func (p packedFields) all() iter.Seq[message.Field] {
 		for _, rest := cutLength(p.encoded); rest != ""; {
 			n, name := cutLength(rest)
 			m, value := cutLength(name[n:])
-			if !yield(message.Field{name[:n], value[:m]}) {
+			if !yield(message.UnwrapSource(message.Field{name[:n], value[:m]})) {
 				return
 			}
 			rest = value[m:]

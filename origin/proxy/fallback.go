@@ -60,7 +60,7 @@ func (p *Proxy) followFallbacks(q *originRequest) (*http.Response, []message.Fie
 		if err != nil || next == "" || resp.StatusCode >= 500 || !rt.FallsBack(resp.StatusCode) {
 			if _, tried := message.Get(fields, message.SourceField); err == nil && !tried && q.Origin != rt.Origin {
 				path, _ := message.SplitTarget(q.Target)
-				fields = append(fields, message.Field{message.SourceField, path})
+				fields = append(fields, message.NewSource(path))
 			}
 			return resp, skipped.ApplyTo(fields), err
 		}
