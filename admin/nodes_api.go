@@ -45,7 +45,8 @@ type Node struct {
 	Load     float64 `json:"load"`
 	Capacity float64 `json:"capacity"` // The load that the node can handle.
 	Cold     bool    `json:"cold"`     // The node's cache is empty.
-	// The clients' requests in progress. Absent if the node is not connected, or runs release 0.13.
+	// The clients' requests in progress; those of a restart's old process count as one.
+	// Absent if the node is not connected, or runs release 0.13.
 	OpenRequests *uint32 `json:"open_requests,omitempty"`
 	// How far the node's clock is ahead, in seconds.
 	SkewSeconds  float64  `json:"skew_seconds"`

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -116,6 +117,25 @@ func TestRestartInClusterFromAndToThePreviousRelease(t *testing.T) {
 			}
 		}
 	}
+}
+
+// An operator stops a node when it shows no open requests.
+func TestOpenRequestsIncludeTheOldProcess(t *testing.T) {
+	full(t)
+	t.Parallel()
+	nodes, _ := startRestartablePair(t, startOrigin(t), "")
+	n := nodes[0]
+	awaitOpenRequests := func(count string) {
+		row := regexp.MustCompile(`(?m)^n0 .* ` + count + ` +this node`)
+		eventually(t, "the open requests are "+count, func() bool {
+			return row.MatchString(edge(t, "nodes", "--data", n.dataDir))
+		})
+	}
+	finish := beginDownload(t, newClient(t, n.node, "h1"), "/video/40MB.bin", 40_000_000)
+	n.restart(t)
+	awaitOpenRequests("1")
+	finish()
+	awaitOpenRequests("0")
 }
 
 // A restart neither makes a node ready that still lacks a published site, nor takes a ready one out of service.
