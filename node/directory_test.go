@@ -2,6 +2,7 @@ package node
 
 import (
 	"bytes"
+	"errors"
 	"io"
 	"math/rand/v2"
 	"net/http"
@@ -144,5 +145,24 @@ hosts: [{names: [files.test], origin: a}, {names: [ttl.test], origin: ttl}]`,
 	}
 	if _, err := io.Copy(io.Discard, resp.Body); err == nil {
 		t.Error("a download looks complete, although its file was overwritten")
+	}
+}
+
+// With sendfile, the bytes that wait in a socket would change with the file.
+func TestOverwriteDoesNotReachTheBytesThatWereSent(t *testing.T) {
+	s := startRuleSite(t, `
+origins: {a: {directory: DIR/a}}
+hosts: [{names: [files.test], origin: a}]`, "a/file.bin="+strings.Repeat("old", 500_000))
+	resp := s.open("files.test", "/file.bin")
+	s.expect("files.test", "GET /file.bin > 200") // meanwhile, the first response is written to its socket
+	file, err := os.OpenFile(filepath.Join(s.dir, "a/file.bin"), os.O_WRONLY, 0)
+	if err == nil {
+		_, err = file.WriteString(strings.Repeat("new", 500_000))
+	}
+	if err := errors.Join(err, file.Close()); err != nil {
+		t.Fatal(err)
+	}
+	if got, _ := io.ReadAll(resp.Body); bytes.Contains(got, []byte("new")) {
+		t.Errorf("got %d bytes with parts of the new version", len(got))
 	}
 }
